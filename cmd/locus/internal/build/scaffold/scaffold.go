@@ -117,6 +117,22 @@ var sdk = map[string]map[string]string{
 	},
 }
 
+// HasOtherSDK reports whether the files of the SDK in a project differ from those that Write creates.
+func HasOtherSDK(dir string) bool {
+	files := make(map[string][]byte)
+	for _, language := range Languages {
+		_ = addSDK(files, language) // it reads only embedded files
+	}
+	for file, want := range files {
+		have, err := os.ReadFile(filepath.Join(dir, filepath.FromSlash(file)))
+		have = bytes.ReplaceAll(have, []byte("\r\n"), []byte("\n")) // Git may have converted the line ends
+		if err == nil && !bytes.Equal(have, want) {
+			return true
+		}
+	}
+	return false
+}
+
 func addSDK(out map[string][]byte, language string) error {
 	for from, to := range sdk[language] {
 		if err := addDirectory(out, udf.GuestSources(), from, to); err != nil {

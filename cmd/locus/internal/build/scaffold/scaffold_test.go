@@ -75,3 +75,17 @@ func TestGoProjectHasAllItsImports(t *testing.T) {
 		}
 	}
 }
+
+// A project keeps the SDK that it was created with, and so the faults that later releases have corrected.
+func TestHasOtherSDK(t *testing.T) {
+	require.False(t, HasOtherSDK(t.TempDir()))
+	for language, file := range map[string]string{"ts-app": "locus/index.ts", "go-app": "locus/txn/txn.go", "c": "locus.h"} {
+		dir := t.TempDir()
+		_, err := Write(dir, language, "shop")
+		require.NoError(t, err)
+		require.False(t, HasOtherSDK(dir), language)
+
+		require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte("// of another release"), 0o600))
+		require.True(t, HasOtherSDK(dir), language)
+	}
+}

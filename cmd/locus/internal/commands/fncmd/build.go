@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
+	"github.com/locuskv/locus/cmd/locus/internal/build/scaffold"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/udf/local"
@@ -64,6 +65,10 @@ func openProject(env *cli.Env, args []string) (*project.Project, error) {
 	}
 	if p.Log, p.CacheDir = env.Err, env.Getenv(cli.CompiledDirVariable); p.CacheDir == "" {
 		p.CacheDir = userCompiledDir()
+	}
+	if scaffold.HasOtherSDK(p.Dir) {
+		fmt.Fprintln(env.Err, "warning: the project's SDK is not that of this release, so it may lack corrections; "+
+			`replace it with the one in a new project from "locus fn new"`)
 	}
 	return p, nil
 }
