@@ -179,3 +179,9 @@ func (t declared) result(result any) value {
 	}
 	return t.canonical(exactValue(result))
 }
+
+// isEmptyText reports whether an expression is the constant "", as from a variable that is not set.
+func isEmptyText(e expr) bool {
+	c, ok := e.(*constantExpr)
+	return ok && c.value.kind == kindText && len(c.value.text) == 0
+}

@@ -143,6 +143,9 @@ func (k *compiler) comparison(n *ast.BinaryNode) (expr, types) {
 	_, blameRight := literal(left)
 	if k.declaredOf(a) == "time" || k.declaredOf(b) == "time" {
 		k.timeTests = append(k.timeTests, n)
+		if isBound := op != "==" && op != "!="; isBound && (isEmptyText(a) || isEmptyText(b)) {
+			k.remark("the empty string is no time, and sorts before all of them")
+		}
 	}
 	a, b = k.comparable(a, b)
 	compare := &operation{a: a, b: b, of: func(r *evalState, v, w value) value {

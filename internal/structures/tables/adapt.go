@@ -112,10 +112,20 @@ func (f Field) fromText(text string) []byte {
 			return strconv.AppendBool(nil, b)
 		}
 	case "time":
-		if t, ok := new(datetime.Parser).Parse(text); ok {
+		if t, ok := parseTime(text); ok {
 			raw, _ := t.MarshalJSON()
 			return raw
 		}
 	}
 	return []byte(text)
+}
+
+// parseTime reads a time that is to be stored or looked up. It refuses a number such as 2026010215, which can be a date
+// with an hour as well as a Unix time of the 2030s.
+func parseTime(text string) (time.Time, bool) {
+	hour, err := time.Parse("2006010215", text)
+	if err == nil && datetime.Plausible(hour) {
+		return time.Time{}, false
+	}
+	return new(datetime.Parser).Parse(text)
 }

@@ -197,6 +197,13 @@ func DescribeWrite(keyspace string, partitioned bool, key, value []byte) string 
 	return name + " " + string(known)
 }
 
+// IsDefinition reports whether a key and a value are the definition of a partitioned table, or a partition's copy of it.
+func IsDefinition(key, value []byte) bool {
+	_, rest, _ := tuple.Cut(key, 1)
+	var s stored
+	return bytes.HasPrefix(rest, tuple.MustPack(copyTag)) && json.Unmarshal(value, &s) == nil && s.Format != 0 && s.Key != ""
+}
+
 // loadAny reads the definition. It returns nil if there is none, and also returns one that is being dropped.
 func (t *Table) loadAny(r txn.Reader) (*definition, error) {
 	keyspace, key := t.definitionKey()

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/text/datetime"
 	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 )
@@ -204,7 +203,7 @@ func clip(raw []byte) string {
 
 // convert returns the tuple element for a value of a lookup, which is anything that encodes as suitable JSON. A number or
 // a bool can also be a string, as it is in a URL or on a command line. A time can have any spelling that
-// package datetime reads.
+// parseTime reads.
 func (f Field) convert(value any) (_ any, err error) {
 	raw, _ := value.(json.RawMessage)
 	if raw = bytes.TrimSpace(raw); len(raw) == 0 || !json.Valid(raw) {
@@ -216,7 +215,7 @@ func (f Field) convert(value any) (_ any, err error) {
 		}
 	}
 	if f.Type == "time" && err == nil && raw[0] == '"' {
-		if t, ok := new(datetime.Parser).Parse(string(rawjson.Unquote(raw))); ok {
+		if t, ok := parseTime(string(rawjson.Unquote(raw))); ok {
 			return t, nil
 		}
 	}

@@ -79,6 +79,24 @@ func TestTableImportReadsAnExportFromAPipe(t *testing.T) {
 	run("", "scan other").is(t, `{"city":"Ulm","order_id":"100"}`+"\n")
 }
 
+// Otherwise the records of the other tables replace those with the same primary keys.
+func TestTableImportRefusesAnExportOfSeveralTables(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		run := tableRunner(t, env)
+		for _, name := range []string{"a", "b"} {
+			require.Zero(t, run("", "create box:"+name+" --key t:string,id:integer").code)
+			require.Zero(t, run(`{"t":"x","id":1,"of":"`+name+`"}`, "insert box:"+name+" -").code)
+		}
+
+		for _, part := range [][]string{nil, {"--partition", "x"}} {
+			export := locus(t, env, append([]string{"export", "-", "-k", "box"}, part...)...).out
+			assert.Contains(t, run(export, "import box:a -").err, "locus export --table")
+			assert.Contains(t, run("", "scan box:a").out, `"of":"a"`)
+		}
+	})
+}
+
 // TestImportAppliesFlagsToAnExport: the flags must not be ignored because the records have keys of their own.
 func TestImportAppliesFlagsToAnExport(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
@@ -107,6 +125,11 @@ func TestOneSpellingOfTimes(t *testing.T) {
 			const both = "seconds(at) == 1767312000 and seconds(text) == 1767312000"
 			assert.Contains(t, locus(t, env, "query", "--table", "t", "--where", both, "--select", "text").out, text)
 		}
+
+		assert.NotZero(t, run(`{"id":2,"at":2026010215}`, "import t -").code, "it would be a Unix time of 2034")
+		unset := locus(t, env, "table", "delete", "t", "--where", "at >= $since", "--param", "since=")
+		assert.Contains(t, unset.err, "the empty string is no time")
+		assert.Equal(t, "1\n", run("", "count t").out)
 	})
 }
 

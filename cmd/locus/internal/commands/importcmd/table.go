@@ -169,6 +169,11 @@ func copyToTable(ctx context.Context, env *cli.Env, l *load, w *tableclient.Load
 			return err
 		}
 		for _, r := range records {
+			// A definition sorts before the records of its partition, so none of those has been written.
+			if l.exported && tables.IsDefinition(r.key, r.value) {
+				return errors.New(`the file has the records of all tables in a keyspace; make it with "locus export --table"`)
+			}
+
 			var ttl time.Duration
 			if alive := true; !r.expires.IsZero() {
 				if ttl, alive = l.clock.Left(r.expires); !alive {

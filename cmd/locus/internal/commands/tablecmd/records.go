@@ -87,7 +87,7 @@ func updateCommand(env *cli.Env) *cobra.Command {
 	}
 	ttl := ttlFlag(c)
 	set := c.Flags().String("set", "", "a JSON object that is merged into the record; null removes a field")
-	replace := c.Flags().Bool("replace", false, "give each field exactly its value in --set, without merging")
+	replace := c.Flags().Bool("replace", false, "give each field exactly its value in --set, even null, without merging")
 	c.MarkFlagsOneRequired("set")
 	c.RunE = env.WithDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
 		op := txops.Op{Op: "table.update", Table: t.Name(), Set: []byte(*set), TTL: *ttl}
