@@ -48,10 +48,12 @@ func (s *restorer) markBeginnings(ctx context.Context) error {
 // continueJob writes the state of a job that was just created from the definition d, or notes in done why it can't.
 func (s *restorer) continueJob(ctx context.Context, j job, d client.JobDefinition, created *client.Job, done *RestoredJob) (err error) {
 	state := &jobstate.Job{
-		Names: strings.Split(j.Names, "\n"), Work: j.Work, Created: hlc.Timestamp(j.Created), Complete: hlc.Timestamp(j.Complete),
-		Index: s.index, Layout: j.On.layout(),
+		Names: strings.Split(j.Names, "\n"), Work: j.Work, Complete: hlc.Timestamp(j.Complete), Index: s.index, Layout: j.On.layout(),
 		Base: hlc.Timestamp(s.savedAt(j.On.ID)), Known: hlc.Timestamp(max(s.savedAt(j.On.ID), s.since[j.On.ID])), At: hlc.Timestamp(s.at),
 		DB: s.db, On: ids.KeyspaceID(d.Keyspace), Into: ids.KeyspaceID(d.Into), Patience: usual.wait,
+	}
+	if s.lacksExpiries[j.On.ID] {
+		state.Unlogged = hlc.Timestamp(j.Created)
 	}
 	if s.manifest.Pending != nil && s.saved[j.On.ID] && slices.Contains(s.manifest.Pending.Jobs, state.Names[0]) {
 		state.Known = 0

@@ -211,7 +211,9 @@ func (f *follower) poll(ctx context.Context) (_ *definitions, err error) {
 		expiries[j.Keyspace] = expiries[j.Keyspace] || j.Expiries
 	}
 	for _, k := range found.chosen {
-		d.Keyspaces = append(d.Keyspaces, loggedKeyspace{keyspace: k, Expiries: expiries[k.ID]})
+		mayBeApp := k.Protected && k.Elements == 1
+		needed := expiries[k.ID] || mayBeApp
+		d.Keyspaces = append(d.Keyspaces, loggedKeyspace{keyspace: k, Expiries: needed, AllExpiries: needed})
 	}
 	slices.SortFunc(d.Keyspaces, func(a, b loggedKeyspace) int { return int(a.ID) - int(b.ID) })
 	if d.Functions, d.Omitted, err = activeFunctions(ctx, f.db, cluster.functions, f.restricted, found.chosen); err != nil {
@@ -254,6 +256,7 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 		requests := []feedread.Request{r}
 		if known {
 			k.Since = before.Since
+			k.AllExpiries = k.AllExpiries && before.AllExpiries
 		} else {
 			copying <- struct{}{}
 			if first := r; r.Dropped { // it has no name to scan it by

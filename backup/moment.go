@@ -48,6 +48,8 @@ type Moment struct {
 	manifest *manifest
 	saved    map[uint32]bool             // the ids of the keyspaces that the backup has
 	since    map[uint32]client.Timestamp // of the other keyspaces: see loggedKeyspace.Since
+	// lacksExpiries has the ids of the keyspaces of which the segments may lack deletes of expired records.
+	lacksExpiries map[uint32]bool
 	// recent has the ids of the keyspaces that have appeared within the moment's segment, before or after the moment.
 	recent   map[uint32]bool
 	nearby   []string // the names of the keyspaces at both ends of that segment
@@ -313,6 +315,7 @@ var errNotSaved = errors.New("is missing from the full backup before that time, 
 func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *definitions, o MomentOptions) error {
 	d, base := end, m.manifest
 	m.since, m.recent = make(map[uint32]client.Timestamp), make(map[uint32]bool)
+	m.lacksExpiries = make(map[uint32]bool)
 	for _, k := range slices.Concat(before.Keyspaces, end.Keyspaces, end.Dropped) {
 		m.nearby = append(m.nearby, k.Name)
 	}
@@ -333,6 +336,8 @@ func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *
 		base.Users = d.Users
 	}
 	for _, k := range d.Keyspaces {
+		m.lacksExpiries[k.ID] = !k.AllExpiries
+
 		// Either the segments have the log's copy of the keyspace, or they have all its changes since the full backup.
 		unsaved := !m.saved[k.ID] && k.Since < from || m.saved[k.ID] && k.Since > m.base.Timestamp
 		switch {

@@ -214,10 +214,10 @@ func expired(record *locuspb.Change, at hlc.Timestamp) bool {
 
 func isExpiry(c *locuspb.Change) bool { return c.Deleted && c.Expires != 0 }
 
-// unlessRemoved returns a record, or nil if it was removed before the job began. A continuous backup has the removals of
-// expired records only from the moment that a job asks for them.
+// unlessRemoved returns a record, or nil if it had expired before the log had the removals of such records. It was then
+// removed before the job began, unless that was within about a second. The log of an app has all removals.
 func (r *replay) unlessRemoved(record *locuspb.Change) *locuspb.Change {
-	if expired(record, r.Created) && string(record.Job) != unremoved {
+	if expired(record, r.Unlogged) && string(record.Job) != unremoved {
 		return nil
 	}
 	return record
@@ -237,7 +237,8 @@ func (r *replay) putExisting(ctx context.Context, record *locuspb.Change) error 
 	return r.put(ctx, &locuspb.Change{Key: r.key, Value: record.Value, Timestamp: record.Timestamp, Expires: record.Expires}, nil)
 }
 
-// put writes a change as the feed would have shown it to the job (rules W8, W12 and Y6). before is the record that it has replaced.
+// put writes a change as the feed would have shown it to the job (rules W8, W12 and Y6). before is the record that it
+// has replaced.
 func (r *replay) put(ctx context.Context, c, before *locuspb.Change) error {
 	seen := &locuspb.Change{Key: keys.Rekey(c.Key, r.On), Deleted: c.Deleted, Timestamp: c.Timestamp, Depth: c.Depth}
 	if c.Deleted || r.selects(c.Value) {

@@ -25,13 +25,14 @@ import (
 
 // Job is a job of a backup, with the places that its state comes from and goes to.
 type Job struct {
-	// Names, Work, Created and Complete are those of the client.JobDefinition that was saved. There is at least one name.
+	// Names, Work and Complete are those of the client.JobDefinition that was saved. There is at least one name.
 	Names    []string
 	Work     []byte
-	Created  hlc.Timestamp
 	Complete hlc.Timestamp
 	// Known is the timestamp above which Index has all changes of its span; 0 if Unread.Save has returned its name.
 	Known hlc.Timestamp
+	// Unlogged is the timestamp up to which Index may lack the removals of expired records; 0 if it has all.
+	Unlogged hlc.Timestamp
 
 	Index *changelog.Index
 	// Base is the timestamp of the full backup, and At the moment that is restored.

@@ -84,3 +84,28 @@ func TestW12NoExpiryFromBeforeTheTrigger(t *testing.T) {
 		checkSessions(w)
 	})
 }
+
+// TestW12AnExistingRecordHadExpired: if the log has all removals, a record without one was still there when the trigger
+// began, which has counted it.
+func TestW12AnExistingRecordHadExpired(t *testing.T) {
+	inFakeTime(t, func(w *world, _ *rand.Rand) {
+		ks := w.trigger("sessions", client.Trigger{Run: "total", Where: "n > 1", Expiries: true}) // it only asks for expiries
+		stop := w.follow()
+		time.Sleep(3 * time.Second)
+		fill(w, ks, "g1/", 3, client.TTL(time.Millisecond))
+		time.Sleep(2 * time.Millisecond)
+
+		w.ok(w.db.CreateTrigger(w.Context(), "count", client.Trigger{
+			On: ks.All(), Run: "total", Previous: true, Expiries: true, Existing: true, Where: "n == 1",
+		}))
+		w.pause("count")
+		require.EqualValues(w, 3, w.status("count").Visited)
+		fill(w, ks, "g1/", 3)
+		at := w.now()
+		stop()
+
+		w.restore(w, "", backup.RestoreOptions{At: at})
+		w.resume("count")
+		checkSessions(w)
+	})
+}
