@@ -33,8 +33,8 @@ type loggedKeyspace struct {
 	Since client.Timestamp `json:"since,omitempty,string"`
 	// Until is the timestamp from which a dropped keyspace does not exist.
 	Until client.Timestamp `json:"until,omitempty,string"`
-	// Expiries says that a trigger needs the deletes of its expired records, or that it may be an app, whose next deploy can
-	// add such a trigger. AllExpiries says that this has been so in all segments of the chain.
+	// Expiries says that a trigger needs the deletes of its expired records, or that the keyspace may have an app, whose
+	// next deploy can add such a trigger. AllExpiries says that this has been so in all segments of the chain.
 	Expiries    bool `json:"expiries,omitempty"`
 	AllExpiries bool `json:"all_expiries,omitempty"`
 }

@@ -50,9 +50,10 @@ func Existing() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.e
 func Previous() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.previous = true }) }
 
 // Expiries also delivers a Delete when an expired record is removed, which is usually about a second after it has expired.
-// Change.Expired tells it from other deletes. Where is applied to the expired value, and Previous delivers that value. Until its
-// removal, an expired record exists for such a watch: Existing delivers it, and a write that replaces it has it as its previous
-// value, in place of that Delete. All nodes must support cluster version 10.
+// Change.Expired tells it from other deletes. Where is applied to the expired value, and Previous delivers that value.
+// For such a watch, an expired record exists until it is removed. Existing delivers the record. If a write replaces the
+// record first, there is no Delete, and the record is the write's previous value.
+// All nodes must support cluster version 10.
 func Expiries() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.expiries = true }) }
 
 // ReadAhead sets about how many bytes of changes a watch fetches before the loop over Changes needs them. 0 and below

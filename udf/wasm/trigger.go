@@ -33,7 +33,13 @@ func (f *Function) callTrigger(ctx context.Context, tx txn.Tx, info udf.Info, ar
 		return first, err
 	}
 
-	insert := udf.Change{Key: write.Key, Value: write.Value, Timestamp: write.Timestamp, Expires: write.Expires, Retried: write.Retried}
+	insert := udf.Change{
+		Key:       write.Key,
+		Value:     write.Value,
+		Timestamp: write.Timestamp,
+		Expires:   write.Expires,
+		Retried:   write.Retried,
+	}
 	second, err := f.runProcedure(ctx, tx, info, insert.AppendJSON(nil))
 	second.Fuel += first.Fuel
 	return second, err

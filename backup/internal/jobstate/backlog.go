@@ -134,7 +134,12 @@ func (r *replay) apply(ctx context.Context, c *locuspb.Change) (err error) {
 	var before *locuspb.Change
 	switch {
 	case at <= r.Base && c.Previous != nil: // a full backup has no earlier version, so its timestamp is not known
-		before = &locuspb.Change{Value: c.Previous, Timestamp: uint64(r.piece.Done), Expires: c.PreviousExpired, Job: c.Job}
+		before = &locuspb.Change{
+			Value:     c.Previous,
+			Timestamp: uint64(r.piece.Done),
+			Expires:   c.PreviousExpired,
+			Job:       c.Job,
+		}
 		if isExpiry(c) {
 			before.Expires = c.Expires
 		}
