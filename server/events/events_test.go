@@ -72,7 +72,6 @@ func (r *onePage) Follow(f *raftstore.Follow) (raftstore.Followed, error) {
 
 func (r *onePage) Admit(context.Context, int) (int, error) { return 0, nil }
 func (r *onePage) Pause(d time.Duration, _ error)          { r.pauses = append(r.pauses, d) }
-func (r *onePage) Passed(frontier.Frontier)                {}
 func (r *onePage) Behind(hlc.Timestamp)                    {}
 func (r *onePage) Now() hlc.Timestamp                      { return epoch }
 

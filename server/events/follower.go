@@ -26,11 +26,6 @@ type Range interface {
 	// Admit waits until the job may take a step, and returns how many changes that may handle; 0: any number. unspent is what
 	// the last step has left of its number.
 	Admit(ctx context.Context, unspent int) (most int, err error)
-	// Passed tells how far a trigger has got in the range. It saves that only now and then while no change concerns it.
-	Passed(frontier.Frontier)
-	// Frontier returns a recent timestamp up to which the job has handled the changes of all its keys below end, in any
-	// range. A job must always pass the same end.
-	Frontier(ctx context.Context, end []byte) (hlc.Timestamp, error)
 	// Pause waits for some time, and meanwhile tells those who ask why.
 	Pause(d time.Duration, why error)
 	// Behind tells the timestamp of the change that the job is handling; 0: it has handled all.

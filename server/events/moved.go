@@ -11,11 +11,22 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/frontier"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
-// FrontierAge is the pause between two requests for a trigger's frontier, and so the time for which Range.Frontier may
-// repeat its answer.
+// Frontiers is an optional interface of a Range, by which the ranges of a trigger learn of each other's progress.
+// A trigger needs it if its table can get partitions (rule Y9).
+type Frontiers interface {
+	// Passed tells how far a trigger has got in the range. It saves that only now and then while no change concerns it.
+	Passed(frontier.Frontier)
+	// Frontier returns a recent timestamp up to which the job has handled the changes of all its keys below end, in any
+	// range. A job must always pass the same end.
+	Frontier(ctx context.Context, end []byte) (hlc.Timestamp, error)
+}
+
+// FrontierAge is the pause between two requests for a trigger's frontier, and so the time for which Frontiers.Frontier
+// may repeat its answer.
 const FrontierAge = 250 * time.Millisecond
 
 var errReservedBehind = errors.New("the trigger first handles the table's earlier changes in the reserved partition")
@@ -49,7 +60,7 @@ func (t *trigger) awaitReserved(ctx context.Context, page *locuspb.ChangesRespon
 
 	last := page.Changes[len(page.Changes)-1]
 	for ctx.Err() == nil {
-		reached, err := t.Frontier(ctx, keys.PrefixSpan(t.reserved).End)
+		reached, err := t.frontiers.Frontier(ctx, keys.PrefixSpan(t.reserved).End)
 		if err != nil {
 			t.Pause(FrontierAge, fmt.Errorf("%w: %w", errReservedBehind, err))
 			continue

@@ -28,6 +28,8 @@ type trigger struct {
 	// trigger that had to be repeated.
 	failures, conflicts int
 	unspent             int
+	// frontiers is nil if the Range does not have that interface.
+	frontiers Frontiers
 	// reserved is the prefix of the reserved partition while rule Y9 applies, and nil otherwise.
 	reserved []byte
 }
@@ -47,7 +49,10 @@ func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, r
 		Check:    check,
 	}}
 	t.calls.Call.Optimistic = job.Work.Options.Trigger.Optimistic
-	t.reserved = formerPlace(job, l)
+	if frontiers, ok := r.(Frontiers); ok {
+		t.frontiers = frontiers
+		t.reserved = formerPlace(job, l)
+	}
 	for err == nil {
 		var page *locuspb.ChangesResponse
 		if page, err = t.read(ctx, t.idleWait()); err != nil {
@@ -58,7 +63,9 @@ func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, r
 			continue
 		}
 		t.done = t.done.After(page, 0)
-		t.Passed(t.done)
+		if t.frontiers != nil {
+			t.frontiers.Passed(t.done)
+		}
 		err = t.idle()
 	}
 	return err

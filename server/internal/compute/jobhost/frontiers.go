@@ -27,6 +27,8 @@ type frontiers struct {
 	err     error
 }
 
+var _ events.Frontiers = (*continuousRange)(nil)
+
 func (s *continuousRange) Passed(f frontier.Frontier) { s.run.frontiers.passed.Store(s.desc.ID, f) }
 
 func (s *continuousRange) Frontier(ctx context.Context, end []byte) (hlc.Timestamp, error) {
