@@ -84,3 +84,15 @@ func TestCheckLeases(t *testing.T) {
 	require.Error(t, checkLeases(at, versions{"lease/0": at}, "0"), "half deleted")
 	require.Error(t, checkLeases(at, held, "2"), "added twice")
 }
+
+// A view that fails, for example during an outage, has read nothing. The saved history must still be readable.
+func TestHistoryWithAFailedView(t *testing.T) {
+	l, _ := recordedTransactions(t)
+	l.transactions.recordView(history.Transaction{Call: 7, Return: 8, Outcome: history.Indeterminate})
+	dir := t.TempDir()
+	_, err := l.writeEvidence(dir, nil, nil)
+	require.NoError(t, err)
+	saved, err := Recheck(dir, "")
+	require.NoError(t, err)
+	require.Equal(t, 1, saved.Transactions)
+}

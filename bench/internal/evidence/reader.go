@@ -115,7 +115,8 @@ func (r *reader) transaction(call history.Instant, outcome history.Outcome) hist
 		}
 		t.Steps = append(t.Steps, s)
 	}
-	r.require(len(t.Steps) > 0, "a transaction has no steps")
+	// A view that has failed has read nothing.
+	r.require(len(t.Steps) > 0 || outcome != history.Committed, "a committed transaction has no steps")
 	return t
 }
 
