@@ -54,17 +54,19 @@ func TestQueuesAreReportedOnceWithoutWorkers(t *testing.T) {
 			return err
 		})
 		require.NoError(t, err)
-		_, err = q.Enqueue(ctx, nil, queue.Delay(15*time.Second))
+		// The reads of the set-up can keep the system range awake for 12 s (rule D11), and it quiesces some seconds later.
+		const settle = 20 * time.Second
+		_, err = q.Enqueue(ctx, nil, queue.Delay(settle+5*time.Second))
 		require.NoError(t, err)
 		const ready, labels = `queue_jobs{keyspace="q",queue="mail",state="ready"}`, `{keyspace="q",queue="mail"}`
 
-		time.Sleep(10 * time.Second)
+		time.Sleep(settle)
 		before := scrape(t, c)
 		require.Equal(t, 667.0, before[ready])
 		time.Sleep(10 * time.Second)
 		after := scrape(t, c)
 		require.Equal(t, 668.0, after[ready], "a job has become due without a write")
-		require.InDelta(t, 20, after["queue_oldest_ready_seconds"+labels], 1)
+		require.InDelta(t, 30, after["queue_oldest_ready_seconds"+labels], 1)
 		require.Equal(t, before["fell_quiet_total"], after["fell_quiet_total"], "a scrape has woken a range")
 
 		job, err := q.TryClaim(ctx)
@@ -73,7 +75,7 @@ func TestQueuesAreReportedOnceWithoutWorkers(t *testing.T) {
 		after = scrape(t, c)
 		require.Equal(t, 667.0, after[ready])
 		require.Equal(t, 1.0, after["queue_dead_letters"+labels])
-		require.InDelta(t, 20, after["queue_oldest_ready_seconds"+labels], 1, "the claim has moved the jobs")
+		require.InDelta(t, 30, after["queue_oldest_ready_seconds"+labels], 1, "the claim has moved the jobs")
 
 		require.NoError(t, c.DB.DropKeyspace(ctx, "q"))
 		time.Sleep(3 * time.Second)
