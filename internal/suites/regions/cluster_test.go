@@ -4,9 +4,11 @@
 package regions
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -43,6 +45,22 @@ func within(t *testing.T, limit time.Duration, check func() error) time.Duration
 		}
 		time.Sleep(time.Second)
 	}
+}
+
+// settle waits until no replica and no lease has moved for ten seconds, and returns the ranges.
+func settle(t *testing.T, db *client.DB) []client.RangeInfo {
+	var before []client.RangeInfo
+	for range 40 {
+		time.Sleep(10 * time.Second)
+		ranges, err := db.Ranges(t.Context())
+		must(t, err)
+		if slices.EqualFunc(ranges, before, func(a, b client.RangeInfo) bool { return a.Term == b.Term && a.ConfEpoch == b.ConfEpoch }) {
+			return ranges
+		}
+		before = ranges
+	}
+	t.Fatal("the ranges keep moving")
+	return nil
 }
 
 func must(t *testing.T, err error) {

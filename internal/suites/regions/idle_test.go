@@ -36,22 +36,8 @@ func newIdleCluster(t *testing.T, nodes int) *idleCluster {
 	}
 	must(t, c.DB.CreateKeyspace(t.Context(), "idle", o))
 	c.keyspace = c.DB.Keyspace("idle")
-	c.settle(t)
+	c.ranges = settle(t, c.DB)
 	return c
-}
-
-// settle waits until no replica and no lease has moved for ten seconds.
-func (c *idleCluster) settle(t *testing.T) {
-	for range 40 {
-		time.Sleep(10 * time.Second)
-		ranges, err := c.DB.Ranges(t.Context())
-		must(t, err)
-		if slices.EqualFunc(ranges, c.ranges, func(a, b client.RangeInfo) bool { return a.Term == b.Term && a.ConfEpoch == b.ConfEpoch }) {
-			return
-		}
-		c.ranges = ranges
-	}
-	t.Fatal("the ranges keep moving")
 }
 
 // messages returns the mean of the writes and datagrams that a node sends in a second.
@@ -120,7 +106,7 @@ func TestIdleNodes(t *testing.T) {
 			last := c.Nodes[nodes-1]
 			last.Crash()
 			assert.Less(t, c.failover(t, last), 3*time.Second)
-			c.settle(t)
+			c.ranges = settle(t, c.DB)
 
 			region := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *locustest.Node) bool { return n.Options.Region != last.Options.Region })
 			c.Partition(region...)

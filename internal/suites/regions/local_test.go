@@ -136,6 +136,7 @@ func TestTheManualsRoundTrips(t *testing.T) {
 		createHalves(t, c, "people", client.KeyspaceOptions{Regions: []string{"eu"}, Strict: true})
 		awaitLayout(t, c, "orders", oneInEachRegion, "eu", "eu")
 		awaitLayout(t, c, "people", map[string]int{"eu": 3}, "eu", "eu")
+		settle(t, c.DB) // the move of a replica would undo the transfers of leases
 		awaitLayout(t, c, "spread", oneInEachRegion, "eu", "ap")
 		for _, row := range []struct{ keyspace, client, text string }{
 			{"spread", "us", "| None | A region | Far from the leases |"},
