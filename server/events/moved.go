@@ -18,7 +18,8 @@ import (
 // Frontiers is an optional interface of a Range, by which the ranges of a trigger learn of each other's progress.
 // A trigger needs it if its table can get partitions (rule Y9).
 type Frontiers interface {
-	// Passed tells how far a trigger has got in the range. It saves that only now and then while no change concerns it.
+	// Passed reports a trigger's progress in the range. The saved progress can be older, because a trigger rarely saves it
+	// while no change matches.
 	Passed(frontier.Frontier)
 	// Frontier returns a recent timestamp up to which the job has handled the changes of all its keys below end, in any
 	// range. A job must always pass the same end.

@@ -28,7 +28,7 @@ type trigger struct {
 	// trigger that had to be repeated.
 	failures, conflicts int
 	unspent             int
-	// frontiers is nil if the Range does not have that interface.
+	// frontiers is nil if the Range does not implement Frontiers. Rule Y9 then does not apply.
 	frontiers Frontiers
 	// reserved is the prefix of the reserved partition while rule Y9 applies, and nil otherwise.
 	reserved []byte
