@@ -15,7 +15,9 @@ import (
 
 // frames are one message of each kind, each with as many entries as a busy connection has in one.
 func frames() []proto.Message {
-	q, a, r := &locuspb.BatchRequest{Clock: 1 << 60}, &locuspb.BatchResponse{Clock: 1 << 60}, &locuspb.RaftFrame{}
+	q := &locuspb.BatchRequest{Clock: 1 << 60}
+	a := &locuspb.BatchResponse{Clock: 1 << 60}
+	r := &locuspb.RaftFrame{}
 	for i := range uint64(20) {
 		q.Requests = append(q.Requests, &locuspb.Request{
 			Id: 1000 + i, RangeId: 100, BoundsEpoch: 5, Token: 1 << 60, TimeoutMs: 10_000,

@@ -15,7 +15,9 @@ const MaxSkippedKeys = 100
 
 // SetJobOptions adds options to the work of a job. The function of o is taken from w.
 func SetJobOptions(w *locuspb.JobWork, o *locuspb.JobOptions) {
-	o.Function, w.Function, w.Options = w.Function, FunctionJob, o
+	o.Function = w.Function
+	w.Function = FunctionJob
+	w.Options = o
 }
 
 // JobFunction returns the name of the function that a job calls; "" if it calls none.

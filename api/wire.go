@@ -50,7 +50,10 @@ func toProto(err error, causes int) *locuspb.Error {
 	if m == nil {
 		m = &locuspb.Error{Code: uint32(CodeInternal), Message: err.Error()}
 	}
-	m.Message, m.What, m.Node, m.Keyspace = message(m.Message), message(m.What), message(m.Node), message(m.Keyspace)
+	m.Message = message(m.Message)
+	m.What = message(m.What)
+	m.Node = message(m.Node)
+	m.Keyspace = message(m.Keyspace)
 	m.User = message(m.User)
 	return m
 }

@@ -183,7 +183,9 @@ func TestEveryErrorIsInTheTable(t *testing.T) {
 		require.NoError(t, err)
 		decls = append(decls, file.Decls...)
 	}
-	types, vars, consts := 0, 0, 0
+	types := 0
+	vars := 0
+	consts := 0
 	for _, decl := range decls {
 		gen, ok := decl.(*ast.GenDecl)
 		if !ok {

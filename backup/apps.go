@@ -31,7 +31,8 @@ func appModules(ctx context.Context, db *client.DB, app string, all []client.Fun
 		}
 		i := slices.IndexFunc(modules, func(m function) bool { return m.Hash == f.Hash })
 		if i < 0 {
-			i, modules = len(modules), append(modules, function{Name: appfmt.Name(app, f.Hash), Hash: f.Hash})
+			i = len(modules)
+			modules = append(modules, function{Name: appfmt.Name(app, f.Hash), Hash: f.Hash})
 		}
 		if f.Active {
 			modules[i].Registered = client.Timestamp(hlc.FromTime(f.Registered))
@@ -50,10 +51,13 @@ func (s *restorer) prepareApp(ctx context.Context, t *target) error {
 	record, err := appclient.Read(ctx, s.db, t.filling)
 	if errors.Is(err, appclient.ErrNoApp) {
 		return nil
-	} else if t.app = true; err != nil {
-		return err
-	} else if s.version < uint32(version.Apps) {
-		return fmt.Errorf("an app needs cluster version %d: see locus upgrade", version.Apps)
+	} else {
+		t.app = true
+		if err != nil {
+			return err
+		} else if s.version < uint32(version.Apps) {
+			return fmt.Errorf("an app needs cluster version %d: see locus upgrade", version.Apps)
+		}
 	}
 	byAge := func(a, b function) int { return cmp.Compare(a.Registered, b.Registered) }
 	for _, f := range slices.SortedFunc(slices.Values(s.manifest.Functions), byAge) {

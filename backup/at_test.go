@@ -16,7 +16,9 @@ import (
 func TestBackupAtAnEarlierTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, db, r := t.Context(), startCluster(t, 1), openDir(t)
+		ctx := t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
 		require.NoError(t, db.CreateKeyspace(ctx, "orders", client.KeyspaceOptions{}))
 		fill(t, db.Keyspace("orders"), 10)
 		then, err := db.Snapshot(ctx)

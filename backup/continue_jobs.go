@@ -139,7 +139,8 @@ func (s *restorer) resumeJobs(ctx context.Context) (failed error) {
 			from = append(from, client.FromNow())
 		}
 		err := s.db.Job(j.ID).Resume(ctx, from...)
-		if j.Resumed = err == nil; err != nil {
+		j.Resumed = err == nil
+		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s %s is restored, but could not be resumed: %w", j.Kind, j.ID, err))
 		}
 	}

@@ -223,7 +223,9 @@ func (c *creator) write(ctx context.Context) error {
 		return err
 	}
 	at := c.snapshot.Timestamp()
-	c.plan.Timestamp, c.plan.Backup, c.plan.Hold = uint64(at), newID(at.Time()), c.snapshot.HoldID()
+	c.plan.Timestamp = uint64(at)
+	c.plan.Backup = newID(at.Time())
+	c.plan.Hold = c.snapshot.HoldID()
 	c.place = place{c.plan.Cluster, c.plan.Backup}
 	c.files = make([][]file, len(c.plan.Parts))
 	return c.repo.write(ctx, planFile, c.place.file(planName), c.plan)
@@ -371,7 +373,8 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {
 		if dropped[k.ID] {
-			if m.Dropped = append(m.Dropped, k.Name); m.byFollower() {
+			m.Dropped = append(m.Dropped, k.Name)
+			if m.byFollower() {
 				m.Omitted = append(m.Omitted, Omission{Kind: "records", Keyspace: k.Name, Reason: "it was dropped or replaced during the full backup"})
 			}
 		} else {

@@ -153,7 +153,8 @@ func TestKilledAtEachWrite(t *testing.T) {
 		for writes := 0; ; writes++ {
 			left := writes
 			info, err := Create(t.Context(), db, r.with(func(string) error {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					return errKilled
 				}
 				return nil
@@ -241,7 +242,8 @@ func TestKeyspaceCreatedBeforeTheTimestamp(t *testing.T) {
 		c := &creator{db: db, plan: new(plan), pace: usual}
 		lists := 0
 		require.NoError(t, c.take(t.Context(), func(ctx context.Context, o ...client.ReadOption) (*client.Snapshot, error) {
-			if lists++; lists == 1 {
+			lists++
+			if lists == 1 {
 				require.NoError(t, db.CreateKeyspace(ctx, "late", client.KeyspaceOptions{}))
 			}
 			return db.Snapshot(ctx, o...)

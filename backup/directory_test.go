@@ -35,7 +35,8 @@ func TestFilesSurviveALossOfPower(t *testing.T) {
 		require.NoError(t, d.Put(t.Context(), "cluster/id/data/1", content))
 		fails := rng.IntN(6) // the power fails before one of the steps of the second file
 		disk.SetHook(func(vfs.Op, string) error {
-			if fails--; fails < 0 {
+			fails--
+			if fails < 0 {
 				return vfs.ErrCrashed
 			}
 			return nil
@@ -70,7 +71,8 @@ func TestDeletionBeginsWithThePlan(t *testing.T) {
 		}
 		steps := rng.IntN(20)
 		disk.SetHook(func(vfs.Op, string) error {
-			if steps--; steps < 0 {
+			steps--
+			if steps < 0 {
 				return vfs.ErrCrashed
 			}
 			return nil

@@ -56,7 +56,9 @@ func TestSmallFilesStaySmall(t *testing.T) {
 
 // TestSealedFiles: who has the storage can neither read the files nor change them, nor put one in the place of another.
 func TestSealedFiles(t *testing.T) {
-	sealed, open, other := newCodec(secret), newCodec(nil), newCodec([]byte(strings.Repeat("another", 8)))
+	sealed := newCodec(secret)
+	open := newCodec(nil)
+	other := newCodec([]byte(strings.Repeat("another", 8)))
 	content := []byte(strings.Repeat("visible", 100))
 	file := sealed.encode(nil, dataFile, "a/data/1", content)
 	require.NotContains(t, string(file), "visible")

@@ -180,7 +180,9 @@ func (f *filler) write(ctx context.Context, progress *counter) (err error) {
 		return nil
 	})
 	err = cmp.Or(err, w.Close())
-	f.result.Records, f.result.Bytes, f.result.Expired = f.records.Load(), f.bytes.Load(), f.expired.Load()
+	f.result.Records = f.records.Load()
+	f.result.Bytes = f.bytes.Load()
+	f.result.Expired = f.expired.Load()
 	return err
 }
 

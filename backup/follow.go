@@ -64,7 +64,9 @@ func Follow(ctx context.Context, db *client.DB, r *Repository, o FollowOptions) 
 		return err
 	}
 	defer rawclient.Of(db).Audit(ctx, "continuous_backup", r.name, o.Keyspaces...)(&err)
-	o.Interval, o.FullEvery, o.Hold = cmp.Or(o.Interval, 5*time.Second), cmp.Or(o.FullEvery, 24*time.Hour), cmp.Or(o.Hold, time.Hour)
+	o.Interval = cmp.Or(o.Interval, 5*time.Second)
+	o.FullEvery = cmp.Or(o.FullEvery, 24*time.Hour)
+	o.Hold = cmp.Or(o.Hold, time.Hour)
 	f := &follower{db: db, o: o, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, notes: &notes{to: o.Note}}
 	if err := f.begin(ctx, r); err != nil {
 		return err

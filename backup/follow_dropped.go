@@ -33,7 +33,8 @@ func (f *follower) readDropped(ctx context.Context, d *definitions, read func(co
 	for _, k := range f.definitions.unsaved(d) {
 		f.notes.tell(fmt.Sprintf("the last changes of the dropped keyspace %q can't be saved: the cluster has not kept them", k.Name))
 	}
-	all, saved := d.Dropped, make([]bool, len(d.Dropped))
+	all := d.Dropped
+	saved := make([]bool, len(d.Dropped))
 	err := parallel.Limited(ctx, len(all), smallAtOnce, func(ctx context.Context, i int) error {
 		err := read(ctx, &all[i])
 		if feedread.Passing(err) || errors.As(err, new(*client.KeyspaceNotFoundError)) || errors.As(err, new(*client.TimestampUnavailableError)) {

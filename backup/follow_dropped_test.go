@@ -101,7 +101,10 @@ func TestO22ARunningFollowerSavesTheLastWrite(t *testing.T) {
 func TestO22AnUnsavedDropIsNotCalledRestorable(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{Hold: time.Minute}
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
+		o := FollowOptions{Hold: time.Minute}
 		newKeyspaces(t, db, "orders")
 		before := once(t, db, r, o)
 		lost := stateOf(t, db).at
@@ -142,7 +145,9 @@ func TestO22OnlyAdministratorsReadDroppedKeyspaces(t *testing.T) {
 func TestO22ALostKeyspaceDoesNotStopTheBackupAfterItsDrop(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, r, ctx := locustest.New(t, locustest.Nodes(3)), openDir(t), t.Context()
+		c := locustest.New(t, locustest.Nodes(3))
+		r := openDir(t)
+		ctx := t.Context()
 		require.NoError(t, c.DB.CreateKeyspace(ctx, "lost", client.KeyspaceOptions{Replicas: 1, Partition: client.PartitionHash, SplitInto: 6}))
 		newKeyspaces(t, c.DB, "other")
 		time.Sleep(time.Minute) // the replicas spread

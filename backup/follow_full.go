@@ -63,7 +63,8 @@ func (b *fullBackups) check(ctx context.Context, s *segment) (based bool, err er
 	select {
 	case <-b.done:
 		b.stop()
-		if b.done, b.lookedAt = nil, (time.Time{}); b.err == nil {
+		b.done, b.lookedAt = nil, (time.Time{})
+		if b.err == nil {
 			b.pause.Reset()
 		} else if b.o.Once || hopeless(b.err) {
 			return false, b.err

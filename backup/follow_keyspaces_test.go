@@ -23,7 +23,10 @@ func TestO22BackupOfThePastLacksADroppedKeyspace(t *testing.T) {
 	t.Parallel()
 	for _, logged := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{}
+			db := startCluster(t, 1)
+			r := openDir(t)
+			ctx := t.Context()
+			o := FollowOptions{}
 			newKeyspaces(t, db, "orders")
 			putText(t, db.Keyspace("orders"), "early", "1")
 			once(t, db, r, o)
@@ -50,7 +53,10 @@ func TestO22BackupOfThePastLacksADroppedKeyspace(t *testing.T) {
 func TestO22CopyAfterTheFullBackup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{Hold: time.Minute, Keyspaces: []string{"orders"}}
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
+		o := FollowOptions{Hold: time.Minute, Keyspaces: []string{"orders"}}
 		newKeyspaces(t, db, "orders")
 		once(t, db, r, o)
 		require.NoError(t, db.DropKeyspace(ctx, "orders"))
@@ -81,7 +87,10 @@ func TestO22CopyAfterTheFullBackup(t *testing.T) {
 func TestO22HalfOfATableIsDropped(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{}
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
+		o := FollowOptions{}
 		for _, name := range []string{"box", "box-indexes"} {
 			require.NoError(t, db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Protected: true}))
 		}
@@ -114,7 +123,8 @@ func churn(t *testing.T, db *client.DB, life time.Duration) {
 	done.Go(func() {
 		for ctx.Err() == nil {
 			err := db.CreateKeyspace(ctx, "scratch", client.KeyspaceOptions{})
-			if time.Sleep(life); err == nil {
+			time.Sleep(life)
+			if err == nil {
 				err = db.DropKeyspace(ctx, "scratch")
 			}
 			assert.True(t, err == nil || ctx.Err() != nil, "%v", err)
@@ -191,7 +201,10 @@ func TestO22YoungerKeyspacesAreSpared(t *testing.T) {
 func TestRestoreExcludesKeyspaces(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{Exclude: []string{"unsaved"}}
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
+		o := FollowOptions{Exclude: []string{"unsaved"}}
 		newKeyspaces(t, db, "orders", "kept", "drill", "unsaved")
 		for _, name := range []string{"people", "people-indexes"} {
 			require.NoError(t, db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Protected: true}))

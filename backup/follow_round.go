@@ -86,7 +86,8 @@ func (f *follower) findLast(ctx context.Context, now client.Timestamp) error {
 	if err != nil || ok && f.last != nil && name == f.last.name {
 		return err
 	}
-	if f.last, f.definitions = nil, nil; !ok {
+	f.last, f.definitions = nil, nil
+	if !ok {
 		return f.log.repo.checkWritable(ctx) // a bucket that has lost its folder lists as empty
 	}
 	last, _, err := f.log.read(ctx, name)
@@ -142,14 +143,17 @@ func (f *follower) extend(ctx context.Context, to client.Timestamp) (err error) 
 	if err == nil {
 		s.Definitions, err = f.log.store(ctx, f.db, d, to, f.last, f.definitions)
 	}
-	if f.entries, s.Files = w.batch, w.files; err != nil {
+	f.entries, s.Files = w.batch, w.files
+	if err != nil {
 		w.discard(ctx)
 		return err
 	}
 	if err := f.log.write(ctx, s, w.batch); err != nil {
 		return err // the files stay, because the segment may have been stored all the same
 	}
-	f.last, f.definitions, f.own = s, d, s.name
+	f.last = s
+	f.definitions = d
+	f.own = s.name
 	return nil
 }
 
@@ -259,7 +263,8 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 			k.AllExpiries = k.AllExpiries && before.AllExpiries
 		} else {
 			copying <- struct{}{}
-			if first := r; r.Dropped { // it has no name to scan it by
+			first := r
+			if r.Dropped { // it has no name to scan it by
 				first.To = hlc.Timestamp(k.Since)
 				err = feedread.Existing(ctx, f.db, first, change)
 				if early, ok := errors.AsType[*client.TimestampUnavailableError](err); ok && early.Oldest < k.Until && k.Rules != (rules{}) {
@@ -308,7 +313,9 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 // so it shows which segment has the copy.
 func (f *follower) copy(ctx context.Context, k keyspace, n segmentName, emit func(*locuspb.Change) error) (client.Timestamp, error) {
 	ks, layout := f.db.Keyspace(k.Name), k.layout()
-	at, rest, begun := n.after.at, client.RangeInfo{Keyspace: k.Name}, false
+	at := n.after.at
+	rest := client.RangeInfo{Keyspace: k.Name}
+	begun := false
 	waiting := patience{longest: roundPatience}
 	for {
 		err := waiting.do(ctx, func() (advanced bool, _ error) {
@@ -320,7 +327,10 @@ func (f *follower) copy(ctx context.Context, k keyspace, n segmentName, emit fun
 				if err != nil {
 					return advanced, err
 				}
-				rest.Start, begun, advanced = position(layout, item.Key), true, true // the index drops a record that comes twice
+				// the index drops a record that comes twice
+				rest.Start = position(layout, item.Key)
+				begun = true
+				advanced = true
 			}
 			return advanced, nil
 		})

@@ -107,7 +107,9 @@ func logFiles(t *testing.T, r *Repository) []string {
 func TestO21EveryMomentEqualsItsSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, r, ctx := locustest.New(t, locustest.Nodes(3)), openDir(t), t.Context()
+		c := locustest.New(t, locustest.Nodes(3))
+		r := openDir(t)
+		ctx := t.Context()
 		db := c.DB
 		newKeyspaces(t, db, "ordered")
 		require.NoError(t, db.CreateKeyspace(ctx, "hashed", client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 3}))
@@ -172,7 +174,8 @@ func TestO21EveryMomentEqualsItsSnapshot(t *testing.T) {
 		at := states[10].at
 		want := slices.Collect(func(yield func(string) bool) {
 			for item, err := range ordered.Scan(ctx, ordered.All(), client.AtTimestamp(at)) {
-				if require.NoError(t, err); item.Expires == 0 || item.Expires.Time().After(time.Now()) {
+				require.NoError(t, err)
+				if item.Expires == 0 || item.Expires.Time().After(time.Now()) {
 					yield(fmt.Sprintf("%s=%s", item.Key, item.Value))
 				}
 			}
@@ -189,7 +192,9 @@ func TestO21EveryMomentEqualsItsSnapshot(t *testing.T) {
 func TestO21BrokenChainsAreRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx, dir := startCluster(t, 1), t.Context(), t.TempDir()
+		db := startCluster(t, 1)
+		ctx := t.Context()
+		dir := t.TempDir()
 		open := func(key string) *Repository {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "key"), []byte(strings.Repeat(key, 32)), 0o600))
 			r, err := Open(filepath.Join(dir, "backups"), Options{KeyFile: filepath.Join(dir, "key")})
@@ -260,7 +265,9 @@ func TestO21BrokenChainsAreRefused(t *testing.T) {
 func TestO21AGapIsRecorded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
 		ks, o := db.Keyspace("default"), FollowOptions{Hold: 30 * time.Minute}
 		write := func(d time.Duration) state {
 			for range d / time.Minute {
@@ -304,7 +311,10 @@ func TestO21AGapIsRecorded(t *testing.T) {
 func TestO22KeyspacesComeAndGo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{}
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
+		o := FollowOptions{}
 		newKeyspaces(t, db, "old", "other")
 		fill(t, db.Keyspace("old"), 50)
 		once(t, db, r, o)
@@ -367,7 +377,9 @@ func TestKeepRetainsTheLogOfItsBackups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(22*time.Hour + 30*time.Minute) // the day changes
-		c, r, ctx := locustest.New(t, locustest.Nodes(1)), openDir(t), t.Context()
+		c := locustest.New(t, locustest.Nodes(1))
+		r := openDir(t)
+		ctx := t.Context()
 		db, ahead := c.DB, time.Duration(0)
 		ks, o := db.Keyspace("default"), FollowOptions{FullEvery: 55 * time.Minute, Keep: 2, Hold: 3 * time.Hour}
 		skip := func(d time.Duration) { // hours of fake time would cost seconds
@@ -469,7 +481,10 @@ func TestSecondFollowerStandsBy(t *testing.T) {
 func TestMomentOfALostCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		lost, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{Init: true, Keep: 1}
+		lost := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
+		o := FollowOptions{Init: true, Keep: 1}
 		once(t, lost, r, o)
 		putText(t, lost.Keyspace("default"), "k", "v")
 		at := once(t, lost, r, o)
@@ -490,7 +505,10 @@ func TestMomentOfALostCluster(t *testing.T) {
 func TestKeepCountsTwinBackupsOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{FullEvery: 20 * time.Second, Keep: 2}
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
+		o := FollowOptions{FullEvery: 20 * time.Second, Keep: 2}
 		once(t, db, r, o)
 		putText(t, db.Keyspace("default"), "k", "v")
 		early := stateOf(t, db, "default")
@@ -509,7 +527,9 @@ func TestKeepCountsTwinBackupsOnce(t *testing.T) {
 func TestFollowerGetsOverFailedFullBackups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
 		newKeyspaces(t, db, "a", "b")
 		o := FollowOptions{Keyspaces: []string{"a", "b"}, FullEvery: 20 * time.Second}
 		once(t, db, r, o)
@@ -569,7 +589,9 @@ func TestO21FollowerNoticesAMissingSegment(t *testing.T) {
 func TestRestoreOfManyChanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
 		require.NoError(t, db.CreateKeyspace(ctx, "hashed", client.KeyspaceOptions{Partition: client.PartitionHash}))
 		want := map[string][]string{"default": nil, "hashed": nil}
 		for name := range want {

@@ -25,7 +25,8 @@ func activeFunctions(
 			continue
 		}
 		modules, err := appModules(ctx, db, k.Name, all, at...)
-		if active = append(active, modules...); errors.As(err, new(*client.DeniedError)) {
+		active = append(active, modules...)
+		if errors.As(err, new(*client.DeniedError)) {
 			omitted = append(omitted, Omission{Kind: "function", Keyspace: k.Name, Reason: "only an administrator of the app can back up its code"})
 		} else if err != nil && !errors.Is(err, appclient.ErrNoApp) {
 			return nil, nil, err

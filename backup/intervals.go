@@ -145,7 +145,8 @@ func (l changeLog) intervals(ctx context.Context, places []place) (all []Interva
 			bases, of = append(bases, b.at()), b.selection
 		}
 	}
-	if slices.Sort(bases); len(bases) == 0 {
+	slices.Sort(bases)
+	if len(bases) == 0 {
 		return nil, nil
 	}
 	segments, err := l.segments(ctx, bases[0], Newest)

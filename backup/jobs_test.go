@@ -53,7 +53,9 @@ func statusOf(t *testing.T, db *client.DB, id string) client.JobStatus {
 
 // backupWithJobs backs up a cluster whose keyspace "orders" has a task and a continuous job of each kind.
 func backupWithJobs(t *testing.T) (*client.DB, *Repository) {
-	db, r, ctx := jobCluster(t), openDir(t), t.Context()
+	db := jobCluster(t)
+	r := openDir(t)
+	ctx := t.Context()
 	require.NoError(t, db.CreateKeyspace(ctx, "orders", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("o/m")}}))
 	require.NoError(t, db.CreateKeyspace(ctx, "sums", client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 1}))
 	ks, sums := db.Keyspace("orders"), db.Keyspace("sums")
@@ -154,9 +156,11 @@ func TestJobsOfReplacedAndRenamedKeyspaces(t *testing.T) {
 func TestATrialGetsNoJobsWithProcedures(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := locustest.New(t, locustest.Functions(udf.Procedure("count", func(_ context.Context, tx txn.Tx, _ udf.Change) (any, error) {
+		db := locustest.New(t, locustest.Functions(udf.Procedure("count", func(_ context.Context, tx txn.Tx, _ udf.Change) (any, error) {
 			return nil, tx.Add("orders", []byte("n"), 1)
-		}, udf.Keyspaces("orders")))).DB, openDir(t), t.Context()
+		}, udf.Keyspaces("orders")))).DB
+		r := openDir(t)
+		ctx := t.Context()
 		require.NoError(t, db.CreateKeyspace(ctx, "orders", client.KeyspaceOptions{}))
 		_, err := db.CreateTrigger(ctx, "count", client.Trigger{On: db.Keyspace("orders").All(), Run: "count"})
 		require.NoError(t, err)
@@ -185,7 +189,9 @@ func TestARefusedBackupLeavesNoHold(t *testing.T) {
 func TestStoredScheduleOfAWS(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := jobCluster(t), openDir(t), t.Context()
+		db := jobCluster(t)
+		r := openDir(t)
+		ctx := t.Context()
 		create := func(cron string) error {
 			_, err := db.CreateSchedule(ctx, "s", client.Schedule{Cron: cron, Run: "tick", Key: db.Keyspace("default").Key([]byte("clock")), Argument: "ran"})
 			return err
@@ -214,7 +220,9 @@ func TestStoredScheduleOfAWS(t *testing.T) {
 func TestFunctionVersionsOfRestoredJobs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
 		module, err := os.ReadFile("../examples/guests/c/transfer.wasm")
 		require.NoError(t, err)
 		require.NoError(t, db.CreateKeyspace(ctx, "k", client.KeyspaceOptions{}))
@@ -243,7 +251,9 @@ func TestRestoredJobsKeepTheirOwners(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		idle := udf.ReadWrite("idle", func(context.Context, udf.Tx, any) (any, error) { return nil, nil })
-		c, r, ctx := locustest.New(t, locustest.Permissions(), locustest.Functions(idle)), openDir(t), t.Context()
+		c := locustest.New(t, locustest.Permissions(), locustest.Functions(idle))
+		r := openDir(t)
+		ctx := t.Context()
 		users := make(map[string]*client.DB)
 		for _, name := range []string{"ann", "bob"} {
 			require.NoError(t, c.DB.CreateKeyspace(ctx, name, client.KeyspaceOptions{}))

@@ -149,7 +149,9 @@ func (c *creator) dropped(ctx context.Context) (gone map[uint32]bool, err error)
 	if err != nil {
 		return nil, err
 	}
-	gone, exist, taken := make(map[uint32]bool), make(map[uint32]string), make(map[string]bool)
+	gone = make(map[uint32]bool)
+	exist := make(map[uint32]string)
+	taken := make(map[string]bool)
 	logged := c.plan.byFollower()
 	for _, k := range all {
 		exist[k.ID], taken[k.Name] = k.Name, true

@@ -93,7 +93,8 @@ func (r *Repository) locateAt(ctx context.Context, places []place, o MomentOptio
 			return m, nil
 		}
 		// An older backup of the same log helps only if it has a keyspace that this one lacks.
-		if tried[m.log] = !errors.Is(err, errNotSaved); failed == nil || errors.Is(failed, errNoLog) {
+		tried[m.log] = !errors.Is(err, errNotSaved)
+		if failed == nil || errors.Is(failed, errNoLog) {
 			failed = err
 		}
 	}

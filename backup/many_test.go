@@ -121,7 +121,9 @@ func TestO19ManyKeyspaces(t *testing.T) {
 func TestQuotasAreRestored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
 		setQuota := func(name string, quota uint64) {
 			require.NoError(t, db.AlterKeyspace(ctx, name, client.KeyspaceChange{Quota: &quota}))
 		}

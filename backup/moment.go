@@ -331,7 +331,10 @@ func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *
 		}
 		d = within(before, end, m.at)
 	}
-	base.Keyspaces, base.Functions, base.Jobs, base.Omitted = nil, d.Functions, d.Jobs, d.Omitted
+	base.Keyspaces = nil
+	base.Functions = d.Functions
+	base.Jobs = d.Jobs
+	base.Omitted = d.Omitted
 	if d.Users != nil {
 		base.Users = d.Users
 	}
@@ -348,7 +351,8 @@ func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *
 			reason := "it was created or restored later, by " + timeOf(k.Since)
 			base.Omitted = append(base.Omitted, Omission{Kind: "records", Keyspace: k.Name, Reason: reason})
 		default:
-			if base.Keyspaces = append(base.Keyspaces, k.keyspace); !m.saved[k.ID] {
+			base.Keyspaces = append(base.Keyspaces, k.keyspace)
+			if !m.saved[k.ID] {
 				m.since[k.ID], m.recent[k.ID] = k.Since, k.Since == last.after.at && m.at < last.end.at
 			}
 		}

@@ -50,7 +50,11 @@ type written struct {
 // save writes the records of a part, and returns the files that have them.
 func (w *partWriter) save(ctx context.Context, part int) ([]file, error) {
 	k := w.plan.keyspace(part)
-	w.part, w.layout, w.records, w.next, w.done = part, k.layout(), w.records[:0], file{}, []file{}
+	w.part = part
+	w.layout = k.layout()
+	w.records = w.records[:0]
+	w.next = file{}
+	w.done = []file{}
 	defer func() {
 		if w.hasRoom {
 			<-w.room
@@ -103,7 +107,9 @@ func (w *partWriter) copy(ctx context.Context, ks *client.Keyspace) error {
 			}
 			w.add(item)
 			read.add(item.Key, item.Value)
-			last, begun, advanced = item.Key, true, true
+			last = item.Key
+			begun = true
+			advanced = true
 			if err := w.slow(ctx, len(item.Key)+len(item.Value)); err != nil {
 				return advanced, err
 			}

@@ -30,7 +30,8 @@ func TestPartsOfSeveralFiles(t *testing.T) {
 		for writes := 0; ; writes++ {
 			left := writes
 			info, err := Create(t.Context(), db, r.with(func(string) error {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					return errKilled
 				}
 				return nil

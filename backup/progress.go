@@ -19,7 +19,8 @@ func newCounter(report Progress, total int64) *counter {
 }
 
 func (c *counter) advance(n int64) {
-	if done := c.done.Add(n); c.report != nil {
+	done := c.done.Add(n)
+	if c.report != nil {
 		c.report(min(done, c.total), c.total)
 	}
 }

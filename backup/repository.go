@@ -122,7 +122,9 @@ type Info struct {
 
 func (m *manifest) info() Info {
 	i := m.plan.info()
-	i.Complete, i.Functions, i.Dropped = true, len(m.Functions), m.Dropped
+	i.Complete = true
+	i.Functions = len(m.Functions)
+	i.Dropped = m.Dropped
 	i.Omitted, i.Users = slices.Concat(m.Omitted, m.jobs().Omitted), m.Users != nil
 	for _, j := range m.jobs().Definitions {
 		i.Jobs = append(i.Jobs, j.ID)

@@ -60,7 +60,9 @@ func TestUnmountedDisk(t *testing.T) {
 func TestLostMarker(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
 		once(t, db, r, FollowOptions{})
 		putText(t, db.Keyspace("default"), "k", "v")
 		once(t, db, r, FollowOptions{})

@@ -145,7 +145,9 @@ func (s *restorer) prepare(ctx context.Context, r *Repository, id string) error 
 		return err
 	}
 	check := func() error {
-		s.targets, s.users, s.done.Omitted = nil, nil, nil
+		s.targets = nil
+		s.users = nil
+		s.done.Omitted = nil
 		return cmp.Or(s.choose(ctx), s.chooseUsers(ctx))
 	}
 	if err := check(); err != nil {
@@ -160,7 +162,9 @@ func (s *restorer) prepare(ctx context.Context, r *Repository, id string) error 
 			return err
 		}
 	}
-	s.done.Backup, s.done.At, s.done.Omitted = s.base, s.at, slices.Concat(s.manifest.Omitted, s.done.Omitted)
+	s.done.Backup = s.base
+	s.done.At = s.at
+	s.done.Omitted = slices.Concat(s.manifest.Omitted, s.done.Omitted)
 	return nil
 }
 

@@ -106,7 +106,8 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 		if f.Kind == "procedure" && on.Name != j.On.Name && !copied {
 			return skipped(fmt.Sprintf("the procedure %q names its keyspaces itself, and would write to %s instead of %s", f.Name, j.On.Name, on.Name))
 		}
-		if d.Version = f.Version; f.Hash != j.Module {
+		d.Version = f.Version
+		if f.Hash != j.Module {
 			done.Notes = append(done.Notes, fmt.Sprintf("it uses the active version of %s, because the cluster lacks the one that it ran", f.Name))
 		}
 	}
@@ -161,7 +162,8 @@ func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluste
 func (s *restorer) counterpart(k, other keyspace, cluster catalog) (keyspace, error) {
 	name := k.Name
 	if t := s.targetOf(k); t != nil {
-		if k, name = t.keyspace, t.name; !slices.Contains(s.done.Keyspaces, t.result) {
+		k, name = t.keyspace, t.name
+		if !slices.Contains(s.done.Keyspaces, t.result) {
 			return k, skipped(fmt.Sprintf("keyspace %s could not be renamed", name))
 		}
 	} else if t := s.targetOf(other); t != nil && t.name != t.Name {

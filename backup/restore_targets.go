@@ -24,7 +24,9 @@ func (s *restorer) choose(ctx context.Context) error {
 			return fmt.Errorf("backup %s has no keyspace %q", s.place.id, name)
 		}
 	}
-	taken, byName, parts := make(map[string]bool), make(map[string]client.KeyspaceInfo), make(map[uint32][]part)
+	taken := make(map[string]bool)
+	byName := make(map[string]client.KeyspaceInfo)
+	parts := make(map[uint32][]part)
 	for _, k := range existing {
 		byName[k.Name] = k
 	}

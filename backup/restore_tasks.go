@@ -51,7 +51,9 @@ func (s *restorer) restoreTasks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	named, all, byID := make(map[string]uint32), make([]*pending.Keyspace, len(s.manifest.Keyspaces)), make(map[uint32]*pending.Keyspace)
+	named := make(map[string]uint32)
+	all := make([]*pending.Keyspace, len(s.manifest.Keyspaces))
+	byID := make(map[uint32]*pending.Keyspace)
 	for _, k := range cluster.keyspaces {
 		named[k.Name] = k.ID
 	}
@@ -60,7 +62,8 @@ func (s *restorer) restoreTasks(ctx context.Context) error {
 		byID[k.ID] = all[i]
 	}
 	for _, t := range s.targets {
-		if byID[t.ID].Selected = true; s.whyNoTasks(t) == "" {
+		byID[t.ID].Selected = true
+		if s.whyNoTasks(t) == "" {
 			byID[t.ID].To = ids.KeyspaceID(named[t.filling]) // if it was dropped, markComplete fails
 		}
 		if t.isAppCopy() {

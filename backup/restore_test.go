@@ -225,7 +225,8 @@ func TestFailedRestore(t *testing.T) {
 			files := &slowReader{storage: r.files, before: func() error {
 				require.NotContains(t, names(t, db), "a")
 				require.NotContains(t, names(t, db), "b")
-				if left--; left == 0 {
+				left--
+				if left == 0 {
 					interrupt()
 				} else if left < 0 {
 					return errKilled
@@ -270,10 +271,13 @@ func TestPausedRestoreWakesUp(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, db.DropKeyspace(t.Context(), "orders"))
 
-		paused, awake, ended := make(chan struct{}), make(chan struct{}), make(chan error)
+		paused := make(chan struct{})
+		awake := make(chan struct{})
+		ended := make(chan error)
 		files := 0
 		slow := &slowReader{storage: r.files, before: func() error {
-			if files++; files == 2 { // the first is the manifest
+			files++
+			if files == 2 { // the first is the manifest
 				close(paused)
 				<-awake
 			}
@@ -405,7 +409,9 @@ func savedOrders(t *testing.T) (*client.DB, *Repository, Info) {
 func TestMergePolicyIsRestored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		db := startCluster(t, 1)
+		r := openDir(t)
+		ctx := t.Context()
 		want := map[string]client.MergePolicy{"off": client.MergeOff, "on": client.MergeOn, "all": client.MergeAll}
 		for name, policy := range want {
 			require.NoError(t, db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Merge: policy, SplitAt: [][]byte{[]byte("m")}}))

@@ -26,7 +26,8 @@ func TestResumeAfterEachWrite(t *testing.T) {
 			fill(t, ks, 100)
 			left := writes
 			info, err := Create(t.Context(), db, r.with(func(string) error {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					return errKilled
 				}
 				return nil
@@ -68,7 +69,9 @@ func TestPausedProcessWakesUp(t *testing.T) {
 		r.codec = newCodec(secret) // so that no two files are equal
 		require.NoError(t, db.CreateKeyspace(t.Context(), "orders", client.KeyspaceOptions{}))
 		fill(t, db.Keyspace("orders"), 100)
-		paused, awake, once := make(chan string), make(chan struct{}), sync.Once{}
+		paused := make(chan string)
+		awake := make(chan struct{})
+		once := sync.Once{}
 		type result struct {
 			info Info
 			err  error

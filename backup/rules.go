@@ -41,7 +41,8 @@ func (s *restorer) chooseRules(t *target, live map[string]client.KeyspaceInfo) {
 		}
 		s.done.Omitted = append(s.done.Omitted, Omission{Kind: "rules", Keyspace: t.Name, Reason: "keyspace " + present.Name + " keeps its strict rules"})
 	}
-	if t.Rules = kept; kept.Regions+kept.Zones != "" { // these may have too few nodes for the number in the backup
+	t.Rules = kept
+	if kept.Regions+kept.Zones != "" { // these may have too few nodes for the number in the backup
 		t.Replicas = present.Replicas
 	}
 }
@@ -49,9 +50,13 @@ func (s *restorer) chooseRules(t *target, live map[string]client.KeyspaceInfo) {
 // createWithRules creates a keyspace with the target's rules. If they are preferences that the cluster refuses, it does
 // without them, and sets f.rulesRefused.
 func (f *filler) createWithRules(ctx context.Context, name string, o client.KeyspaceOptions, create func(client.KeyspaceOptions) error) error {
-	r, with := f.Rules, o
-	with.Regions, with.Zones = strings.Fields(r.Regions), strings.Fields(r.Zones)
-	with.LeaseRegion, with.LeaseZone, with.Strict = r.LeaseRegion, r.LeaseZone, r.Strict
+	r := f.Rules
+	with := o
+	with.Regions = strings.Fields(r.Regions)
+	with.Zones = strings.Fields(r.Zones)
+	with.LeaseRegion = r.LeaseRegion
+	with.LeaseZone = r.LeaseZone
+	with.Strict = r.Strict
 	var gate version.Gate
 	gate.Raise(version.Number(f.version))
 	tooOld := gate.Refuse(version.Regions)

@@ -27,7 +27,8 @@ func TestBackupsInABucket(t *testing.T) {
 
 	left := 3
 	info, err := Create(t.Context(), db, r.with(func(string) error {
-		if left--; left < 0 {
+		left--
+		if left < 0 {
 			return errKilled
 		}
 		return nil

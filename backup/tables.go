@@ -65,7 +65,9 @@ func (s *restorer) completeTables(live map[string]client.KeyspaceInfo) ([]keyspa
 	s.manifest.recognizePartitions(saved)
 	newName := func(old string) string { return cmp.Or(s.o.As[old], old) }
 	for _, old := range slices.Sorted(maps.Keys(saved)) { // the records come before their indexes
-		k, partner, name := saved[old], saved[keys.Partner(old)], newName(old)
+		k := saved[old]
+		partner := saved[keys.Partner(old)]
+		name := newName(old)
 		replaces := live[name].Protected || live[keys.Partner(name)].Protected
 		switch {
 		case !s.wanted(old):

@@ -126,7 +126,9 @@ func TestO20BothHalvesAreTaken(t *testing.T) {
 func TestO20OneHalfIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCluster(t)
-		whole, old, half := c.backUp(CreateOptions{}).ID, c.backUpAsReleased("box", "box-indexes"), c.backUpAsReleased("box")
+		whole := c.backUp(CreateOptions{}).ID
+		old := c.backUpAsReleased("box", "box-indexes")
+		half := c.backUpAsReleased("box")
 		c.write("later")
 		for _, tc := range []struct {
 			id, keyspaces string

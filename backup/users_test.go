@@ -16,7 +16,9 @@ import (
 func TestUsers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c, repo := t.Context(), locustest.New(t, locustest.Permissions()), openDir(t)
+		ctx := t.Context()
+		c := locustest.New(t, locustest.Permissions())
+		repo := openDir(t)
 		require.NoError(t, c.DB.CreateKeyspace(ctx, "orders", client.KeyspaceOptions{}))
 		fill(t, c.DB.Keyspace("orders"), 20)
 		module, err := os.ReadFile("../examples/guests/c/square.wasm")

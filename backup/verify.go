@@ -163,7 +163,8 @@ func (l changeLog) verify(ctx context.Context, from client.Timestamp, progress P
 	}
 	exists, needed := make(map[link]bool), make(map[link]bool)
 	for _, n := range all {
-		if exists[n.end] = true; n.end.at > from && !exists[n.after] {
+		exists[n.end] = true
+		if n.end.at > from && !exists[n.after] {
 			return l.missing(n)
 		} else if n.end.at > from {
 			needed[n.end], needed[n.after] = true, true

@@ -20,7 +20,9 @@ import (
 func TestBackupWaitsForTheCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, r, ctx := locustest.New(t), openDir(t), t.Context()
+		c := locustest.New(t)
+		r := openDir(t)
+		ctx := t.Context()
 		db, err := client.Open(ctx, client.Options{Addrs: c.Addrs(), Dial: c.Dial})
 		require.NoError(t, err)
 		defer db.Close()

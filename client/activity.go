@@ -155,7 +155,8 @@ func (r *ActivityReport) addJobs(jobs []JobStatus, f ActivityFilter) {
 		if !found {
 			r.Owners = slices.Insert(r.Owners, i, ActivityOwner{Name: j.Owner})
 		}
-		if r.Owners[i].Jobs++; f.Kind == "" || f.Kind == ActivityJob {
+		r.Owners[i].Jobs++
+		if f.Kind == "" || f.Kind == ActivityJob {
 			listed = append(listed, Activity{
 				ID: jobPrefix + j.ID, Kind: ActivityJob, Owner: j.Owner, Started: j.Created.UTC(), Keyspace: j.Keyspace, What: string(j.Kind) + ": " + j.Work,
 			})
@@ -213,7 +214,8 @@ func (db *DB) EndActivities(ctx context.Context, ids ...string) (EndedActivities
 		}
 	}
 	canceled, err := db.cancelJobs(ctx, jobs)
-	if r.Ended = append(r.Ended, canceled...); err != nil {
+	r.Ended = append(r.Ended, canceled...)
+	if err != nil {
 		return r, err
 	}
 	for chunk := range slices.Chunk(others, endChunk) {

@@ -214,7 +214,9 @@ func (w *BulkWriter) Flush() error {
 	w.submit(w.takeWaiting())
 	for {
 		w.mu.Lock()
-		err, invalid, done := w.mu.err, w.mu.invalid, w.mu.count == 0
+		err := w.mu.err
+		invalid := w.mu.invalid
+		done := w.mu.count == 0
 		if w.mu.drained == nil {
 			w.mu.drained = make(chan struct{})
 		}
@@ -305,7 +307,9 @@ func (w *BulkWriter) add(key, value []byte, remove bool, opts []WriteOption) err
 		return w.fail(err)
 	}
 	m := &writeMessages{}
-	m.mutation.Key, m.mutation.Value, m.mutation.Delete = l.Encode(key), bytes.Clone(value), remove
+	m.mutation.Key = l.Encode(key)
+	m.mutation.Value = bytes.Clone(value)
+	m.mutation.Delete = remove
 	if err := w.setOptions(m, opts); err != nil {
 		return w.refuse(key, err)
 	}
@@ -354,7 +358,9 @@ type writeMessages struct {
 
 func (m *writeMessages) request() *locuspb.Request {
 	m.mutations[0], m.req.Bulk = &m.mutation, true
-	m.write.Mutations, m.op.Write, m.req.Op = m.mutations[:], &m.write, &m.op
+	m.write.Mutations = m.mutations[:]
+	m.op.Write = &m.write
+	m.req.Op = &m.op
 	return &m.req
 }
 
@@ -429,7 +435,9 @@ func (w *BulkWriter) takeWaiting() []*bulkWrite {
 	if w.mu.linger != nil {
 		w.mu.linger.Stop()
 	}
-	w.mu.waiting, w.mu.waitingBytes, w.mu.linger = nil, 0, nil
+	w.mu.waiting = nil
+	w.mu.waitingBytes = 0
+	w.mu.linger = nil
 	w.mu.sent += len(out)
 	return out
 }

@@ -84,7 +84,9 @@ func TestBulkCommandsTakeEffectOnce(t *testing.T) {
 		f := newFake(t, 3)
 		ks := f.open().Keyspace("default")
 		name := func(i int) []byte { return fmt.Appendf(nil, "k%04d", i) }
-		rng, want, splits := rand.New(rand.NewPCG(1, 2)), map[string]Timestamp{}, 0
+		rng := rand.New(rand.NewPCG(1, 2))
+		want := map[string]Timestamp{}
+		splits := 0
 		f.mu.Lock()
 		for i := 0; i < n; i += 3 {
 			f.put(keys.Layout{ID: 1}.Encode(name(i)), fakeVersion{ts: f.now()})

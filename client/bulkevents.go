@@ -67,7 +67,9 @@ func (t *ownWrites) add(key []byte, at Timestamp) {
 	t.Lock()
 	defer t.Unlock()
 	if t.written == nil {
-		t.seed, t.written, t.since = maphash.MakeSeed(), make([][8]uint64, filterBlocks), at
+		t.seed = maphash.MakeSeed()
+		t.written = make([][8]uint64, filterBlocks)
+		t.since = at
 	}
 	t.since = min(t.since, at)
 	block, bits := t.place(key)

@@ -83,11 +83,13 @@ func (w *window) measure(t roundTrip, accepted uint64) {
 	if t.number <= w.cutAt {
 		return
 	}
-	if w.round.add(t, fastest+max(fastest, queueTarget)); w.round.writes < w.size {
+	w.round.add(t, fastest+max(fastest, queueTarget))
+	if w.round.writes < w.size {
 		return
 	}
 	r := w.round
-	if w.round = (windowRound{}); r.took <= r.allowed {
+	w.round = (windowRound{})
+	if r.took <= r.allowed {
 		return
 	}
 	least := max(firstWindow, writesPerRange*len(r.ranges))
@@ -101,7 +103,10 @@ func (w *window) measure(t roundTrip, accepted uint64) {
 
 func (w *window) cut(size int, accepted uint64) {
 	w.size = min(size, w.most)
-	w.steady, w.grown, w.cutAt, w.round = w.size, 0, accepted, windowRound{}
+	w.steady = w.size
+	w.grown = 0
+	w.cutAt = accepted
+	w.round = windowRound{}
 }
 
 func (r *windowRound) add(t roundTrip, allowed time.Duration) {

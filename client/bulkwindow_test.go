@@ -69,7 +69,9 @@ func TestWindowFollowsDelay(t *testing.T) {
 		"a network that gets slower": {30, [2]time.Duration{5 * ms, 5 * ms}, [2]time.Duration{300 * ms, 300 * ms}, 2048, 2048},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, path, accepted := newWindow(2048), c.first, uint64(0)
+			w := newWindow(2048)
+			path := c.first
+			accepted := uint64(0)
 			var flying []roundTrip
 			var sizes []int
 			for n := range 120_000 {

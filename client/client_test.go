@@ -885,7 +885,8 @@ func TestTheLastErrorIsReported(t *testing.T) {
 		ctx, cancel := context.WithCancel(ctx)
 		attempts := 0
 		_, err := call(ctx, db, true, func(context.Context, service) (int, error) {
-			if attempts++; attempts == 1 {
+			attempts++
+			if attempts == 1 {
 				return 0, &UnavailableError{Reason: "the disk is away"}
 			}
 			cancel()

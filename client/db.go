@@ -261,7 +261,10 @@ func (d *directory) set(nodes []*locuspb.NodeInfo) map[string]bool {
 	for _, a := range d.seeds {
 		keep[a] = true
 	}
-	d.addrs, d.ids, d.slow, d.listedAt = d.addrs[:0], d.ids[:0], map[string]bool{}, time.Now()
+	d.addrs = d.addrs[:0]
+	d.ids = d.ids[:0]
+	d.slow = map[string]bool{}
+	d.listedAt = time.Now()
 	for _, n := range nodes {
 		if n.GetAddress() == "" || n.State == "left" {
 			continue

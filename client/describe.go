@@ -114,7 +114,9 @@ func (k *Keyspace) DescribeIn(ctx context.Context, span Span) (*Description, err
 		}
 		return nil, err
 	}
-	d.Sampled, d.Places, d.FieldNames = p.Records, len(places), p.FieldNames()
+	d.Sampled = p.Records
+	d.Places = len(places)
+	d.FieldNames = p.FieldNames()
 	if d.Complete || d.Records < p.Records { // nodes that have just started may not have counted their records yet
 		d.Records, d.Bytes = p.Records, p.KeyBytes+p.ValueBytes
 	}
@@ -176,7 +178,8 @@ func (s *sampler) place(ctx context.Context, after []byte, records int) (place, 
 		if err != nil {
 			return p, err
 		}
-		if p.last = item.Key; p.records == 0 {
+		p.last = item.Key
+		if p.records == 0 {
 			p.first = item.Key
 		}
 		p.records++
@@ -298,7 +301,10 @@ func between(a, b []byte, j, n int) []byte {
 	const places = 8 // bytes after the common prefix that are computed: enough to distinguish thousands of keys
 	var lows []byte
 	var sizes []int
-	from, to, unit, differ := 0.0, 0.0, 1.0, 0
+	from := 0.0
+	to := 0.0
+	unit := 1.0
+	differ := 0
 	for i := 0; i < len(a) && i < len(b) && differ < places; i++ {
 		low, high := min(a[i], b[i]), max(a[i], b[i])
 		if differ > 0 {

@@ -106,13 +106,17 @@ func (db *DB) largest(ctx context.Context, first *locuspb.RoutesResponse) (*locu
 			answers <- answer{addr, m}
 		}()
 	}
-	best, at, tie := first, "the first that answered", (*answer)(nil)
+	best := first
+	at := "the first that answered"
+	tie := (*answer)(nil)
 	for range db.o.Addrs {
 		a := <-answers
 		switch {
 		case a.routes == nil:
 		case members(a.routes) > members(best):
-			best, at, tie = a.routes, a.addr, nil
+			best = a.routes
+			at = a.addr
+			tie = nil
 		case a.routes.ClusterId == best.ClusterId:
 			at = a.addr
 		case members(a.routes) == members(best):

@@ -204,7 +204,9 @@ func (f *fake) splitLocked(key []byte) {
 		}
 		f.nextRange++
 		left, right := r.desc.Clone(), r.desc.Clone()
-		left.Span.End, right.Span.Start, right.ID = key, key, f.nextRange
+		left.Span.End = key
+		right.Span.Start = key
+		right.ID = f.nextRange
 		left.Epoch.Bounds++
 		right.Epoch.Bounds = left.Epoch.Bounds
 		r.desc = left
@@ -745,7 +747,9 @@ func (n *fakeNode) stream(r *locuspb.RunRequest, s grpc.ServerStreamingServer[lo
 		var page *locuspb.RunResponse
 		flush := func(end []byte) {
 			page.Covered = &locuspb.Span{Start: span.Start, End: end}
-			pages, span.Start, page = append(pages, page), end, nil
+			pages = append(pages, page)
+			span.Start = end
+			page = nil
 		}
 		for _, k := range slices.Sorted(maps.Keys(n.f.data)) {
 			if _, ok := n.f.at([]byte(k), ts); !ok || !span.Contains([]byte(k)) {
@@ -766,7 +770,8 @@ func (n *fakeNode) stream(r *locuspb.RunRequest, s grpc.ServerStreamingServer[lo
 	}
 	change := n.f.onPage
 	n.f.mu.Unlock()
-	if half := len(pages) / 2; !r.KeyOrder {
+	half := len(pages) / 2
+	if !r.KeyOrder {
 		var mixed []*locuspb.RunResponse
 		for i := range half {
 			mixed = append(mixed, pages[half+i], pages[i])

@@ -70,10 +70,12 @@ func (db *DB) askStores(ctx context.Context) (at Timestamp, gaps []keys.Span) {
 	for awaited > 0 {
 		select {
 		case a := <-answers:
-			if left--; !a.silent {
+			left--
+			if !a.silent {
 				awaited--
 			}
-			if round.Add(a.id, a.resp); round.Covers(wanted) {
+			round.Add(a.id, a.resp)
+			if round.Covers(wanted) {
 				awaited = 0
 			}
 		case <-patience.C:
@@ -156,7 +158,8 @@ func (db *DB) freshOfAll(ctx context.Context) (Timestamp, error) {
 	for first := true; first || 3*patience < budget(ctx, 0) && ctx.Err() == nil; first, patience = false, 2*patience {
 		attempt, cancel := context.WithTimeout(ctx, patience)
 		at, err := db.freshOfSpans(attempt, spans)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return at, nil
 		}
 		if living := db.livingSpans(ctx, patience); living != nil {
@@ -217,7 +220,8 @@ func (db *DB) tilesOf(ctx context.Context, spans []keys.Span) (tiles []keys.Span
 	defer cancel()
 	for _, span := range spans {
 		located := db.driver.Do(ctx, clientcore.Op{Locate: &span, Deadline: budget(ctx, 0)})
-		if tiles = append(tiles, located.Tiles...); located.Err != nil {
+		tiles = append(tiles, located.Tiles...)
+		if located.Err != nil {
 			tiles = append(tiles, span)
 		}
 	}
@@ -254,7 +258,8 @@ func (db *DB) livingSpans(ctx context.Context, within time.Duration) []keys.Span
 func spansOfKeyspaces(list []*locuspb.Keyspace) (spans []keys.Span) {
 	slices.SortFunc(list, func(a, b *locuspb.Keyspace) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	for i, k := range list {
-		if span := keys.KeyspaceSpan(ids.KeyspaceID(k.GetId())); i > 0 && list[i-1].GetId()+1 == k.GetId() {
+		span := keys.KeyspaceSpan(ids.KeyspaceID(k.GetId()))
+		if i > 0 && list[i-1].GetId()+1 == k.GetId() {
 			spans[len(spans)-1].End = span.End
 		} else {
 			spans = append(spans, span)

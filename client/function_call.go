@@ -290,7 +290,8 @@ func callOnKey(
 ) (resp *locuspb.Response, writes []Write, err error) {
 	_, ks, key := t.target()
 	all, several := severalKeys(t)
-	if err = checkKey(key); several {
+	err = checkKey(key)
+	if several {
 		err = checkKeys(all, o)
 	}
 	if err != nil {

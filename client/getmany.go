@@ -43,7 +43,8 @@ func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOpt
 	g := getter{ks: k, keys: wanted, consistency: readOptionsOf(opts).consistency}
 	ctx, trace := k.db.startTrace(ctx, "get_many", k, "")
 	err := k.withLayout(ctx, func(l *keys.Layout) error { return g.run(ctx, l) })
-	if trace.end(err); err != nil {
+	trace.end(err)
+	if err != nil {
 		return nil, err
 	}
 	return g.items, nil
@@ -83,9 +84,12 @@ func (g *getter) run(ctx context.Context, l *keys.Layout) error {
 	g.items = make([]Item, len(answers))
 	for i, resp := range answers {
 		item := &g.items[i]
-		if item.Key = bytes.Clone(g.keys[i]); resp.GetGet().GetFound() {
+		item.Key = bytes.Clone(g.keys[i])
+		if resp.GetGet().GetFound() {
 			x := resp.GetGet()
-			item.Value, item.Timestamp, item.Expires = nonNil(x.Value), Timestamp(x.Timestamp), Timestamp(x.Expires)
+			item.Value = nonNil(x.Value)
+			item.Timestamp = Timestamp(x.Timestamp)
+			item.Expires = Timestamp(x.Expires)
 		}
 	}
 	return nil
@@ -181,7 +185,10 @@ type getMessage struct {
 }
 
 func (m *getMessage) of(global []byte, c *locuspb.Consistency) *locuspb.Request {
-	m.request.Op, m.request.Consistency, m.op.Get, m.get.Key = &m.op, c, &m.get, global
+	m.request.Op = &m.op
+	m.request.Consistency = c
+	m.op.Get = &m.get
+	m.get.Key = global
 	return &m.request
 }
 

@@ -183,7 +183,8 @@ func TestPages(t *testing.T) {
 				var paged []string
 				for last := []byte(nil); ; last = []byte(paged[len(paged)-1]) {
 					page := collectKeys(t, ks, ks.All().After(last), Limit(10))
-					if paged = append(paged, page...); len(page) < 10 {
+					paged = append(paged, page...)
+					if len(page) < 10 {
 						break
 					}
 				}
@@ -191,7 +192,8 @@ func TestPages(t *testing.T) {
 				var back []string
 				for last := []byte(nil); ; last = []byte(back[len(back)-1]) {
 					page := collectKeys(t, ks, ks.All().Before(last), Limit(10), Reverse())
-					if back = append(back, page...); len(page) < 10 {
+					back = append(back, page...)
+					if len(page) < 10 {
 						break
 					}
 				}
@@ -234,7 +236,8 @@ func TestASlowScanHoldsItsTimestamp(t *testing.T) {
 		n = 0
 		for _, err := range ks.Scan(ctx, ks.All(), PageBytes(1)) {
 			require.NoError(t, err)
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				require.Eventually(t, func() bool { made, _ := f.held(); return made >= 3 }, time.Minute, time.Millisecond)
 			}
 		}

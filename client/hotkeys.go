@@ -42,7 +42,8 @@ func (db *DB) HotKeys(ctx context.Context, keyspace string) (HotKeys, error) {
 	req, index := &locuspb.HotKeysRequest{}, make(map[ids.KeyspaceID]int)
 	for i, k := range list.GetKeyspaces() {
 		l := message.Layout(k)
-		if index[l.ID] = i; k.GetName() == keyspace {
+		index[l.ID] = i
+		if k.GetName() == keyspace {
 			req.Span = api.SpanToProto(l.All())
 		}
 	}

@@ -300,7 +300,9 @@ func jobStatus(j *locuspb.Job) JobStatus {
 		Created: Timestamp(j.Created).Time(), Timestamp: Timestamp(j.Created), WaitsFor: j.WaitsFor, Skipped: j.Skipped,
 	}
 	o := j.GetWork().GetOptions()
-	s.Where, s.ByGroup, s.MaxErrors = o.GetWhere(), o.GetByGroup(), o.GetMaxErrors()
+	s.Where = o.GetWhere()
+	s.ByGroup = o.GetByGroup()
+	s.MaxErrors = o.GetMaxErrors()
 	if errors.Is(s.Err, ErrNotOneGroup) && !errors.As(s.Err, new(*api.NotOneGroupError)) && !s.ByGroup {
 		s.Err = notOwnKeyError{}
 	}

@@ -186,8 +186,14 @@ const (
 
 // describe adds what a job's kind has to its status.
 func (s *JobStatus) describe(j *locuspb.Job) {
-	s.Kind, s.Late, s.Lag, s.Frontier = JobOnKeys, j.Late, time.Duration(j.LagMs)*time.Millisecond, Timestamp(j.Frontier)
-	s.Start, s.End, s.Argument, s.Into = cursor(j.Keys.GetStart()), cursor(j.Keys.GetEnd()), j.GetWork().GetArgument(), j.Into
+	s.Kind = JobOnKeys
+	s.Late = j.Late
+	s.Lag = time.Duration(j.LagMs) * time.Millisecond
+	s.Frontier = Timestamp(j.Frontier)
+	s.Start = cursor(j.Keys.GetStart())
+	s.End = cursor(j.Keys.GetEnd())
+	s.Argument = j.GetWork().GetArgument()
+	s.Into = j.Into
 	option := func(set bool, name string) {
 		if set {
 			s.Options = append(s.Options, name)
@@ -214,7 +220,10 @@ func (s *JobStatus) describe(j *locuspb.Job) {
 		s.Kind, s.Work = JobSink, o.Sink.Target
 	case o.GetPipeline() != nil:
 		p := o.Pipeline
-		s.Kind, s.Work, s.Where, s.Argument = JobQuery, describePipeline(p), p.GetSource().GetWhere(), p.MapArgument
+		s.Kind = JobQuery
+		s.Work = describePipeline(p)
+		s.Where = p.GetSource().GetWhere()
+		s.Argument = p.MapArgument
 		for _, join := range p.Joins {
 			option(true, "join "+join.As+" on "+join.On)
 		}

@@ -60,7 +60,8 @@ type latest struct {
 }
 
 func (l *latest) Guess(key txn.Key, value []byte) {
-	l.guessed, l.guesses = append(l.guessed, key), append(l.guesses, value)
+	l.guessed = append(l.guessed, key)
+	l.guesses = append(l.guesses, value)
 }
 
 func (l *latest) Get(keyspace string, key []byte) ([]byte, bool, error) {
@@ -83,13 +84,15 @@ func (l *latest) GetMany(wanted ...txn.Key) (values [][]byte, _ error) {
 	if l.failed != nil {
 		return nil, l.failed
 	}
-	l.guessed, l.guesses = nil, nil
+	l.guessed = nil
+	l.guesses = nil
 	return values[n:], nil
 }
 
 // get reads keys in one round.
 func (l *latest) get(wanted []txn.Key) ([][]byte, error) {
-	spaces, global := make([]*Keyspace, len(wanted)), make([][]byte, len(wanted))
+	spaces := make([]*Keyspace, len(wanted))
+	global := make([][]byte, len(wanted))
 	for i, k := range wanted {
 		spaces[i] = l.db.Keyspace(k.Keyspace)
 		layout, err := spaces[i].resolve(l.ctx)
@@ -102,7 +105,8 @@ func (l *latest) get(wanted []txn.Key) ([][]byte, error) {
 	if err != nil {
 		return nil, public(err, nil)
 	}
-	l.global, l.answers = append(l.global, global...), append(l.answers, answers...)
+	l.global = append(l.global, global...)
+	l.answers = append(l.answers, answers...)
 	values := make([][]byte, len(wanted))
 	for i, resp := range answers {
 		from, _ := message.Validity(resp)
@@ -157,7 +161,8 @@ func (l *latest) align() error {
 	var before []*locuspb.Response
 	for i, resp := range l.answers {
 		if _, until := message.Validity(resp); until < l.from {
-			global, before = append(global, l.global[i]), append(before, resp)
+			global = append(global, l.global[i])
+			before = append(before, resp)
 		}
 	}
 	again, err := l.db.answersTo(l.ctx, gets(l.ctx, global, snapshotAt(Timestamp(l.from))))

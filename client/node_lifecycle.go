@@ -105,7 +105,8 @@ func (db *DB) DecommissionNode(ctx context.Context, store StoreID) error {
 	}
 	var last NodeStatus
 	err := db.awaitNode(ctx, store, func(s NodeStatus) (bool, error) {
-		if last = s; s.State != "left" && !s.Leaving {
+		last = s
+		if s.State != "left" && !s.Leaving {
 			return false, &InvalidArgumentError{Reason: fmt.Sprintf("store %d was recommissioned meanwhile", store)}
 		}
 		return s.State == "left", nil

@@ -62,7 +62,8 @@ func (q Query) bound() (_ Query, err error) {
 	if q.Params == nil {
 		return q, nil
 	}
-	unused, size := maps.Clone(q.Params), 0
+	unused := maps.Clone(q.Params)
+	size := 0
 	nulls := map[string]bool{}
 	replace := func(word string) string {
 		if strings.HasPrefix(word, "//") || word[0] == '/' && strings.HasSuffix(word[2:], "*/") {
@@ -85,7 +86,9 @@ func (q Query) bound() (_ Query, err error) {
 	}
 	bind := func(expression string) string { return expressionToken.ReplaceAllStringFunc(expression, replace) }
 	q.Where = bind(q.Where) + nullparam.Mark(expressionToken.FindAllString(q.Where, -1), nulls)
-	q.Having, q.By, q.Joins = bind(q.Having), bind(q.By), slices.Clone(q.Joins)
+	q.Having = bind(q.Having)
+	q.By = bind(q.By)
+	q.Joins = slices.Clone(q.Joins)
 	for i, j := range q.Joins {
 		q.Joins[i].On, q.Joins[i].Where = bind(j.On), bind(j.Where)
 	}
@@ -95,7 +98,8 @@ func (q Query) bound() (_ Query, err error) {
 			(*list)[i] = bind(expression)
 		}
 	}
-	if q.Params = nil; err == nil && len(unused) > 0 {
+	q.Params = nil
+	if err == nil && len(unused) > 0 {
 		name := slices.Sorted(maps.Keys(unused))[0]
 		err = &InvalidArgumentError{Reason: fmt.Sprintf("the parameter %q is not used; write it as $%[1]s, without quotes", name)}
 	}

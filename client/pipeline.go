@@ -228,14 +228,17 @@ func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
 	}
 	defer func() { s.hold.end() }()
 	req := &locuspb.QueryRowsRequest{Pipeline: def, Timestamp: uint64(s.o.at), Token: max(uint64(s.db.Token()), uint64(tokenOf(ctx))), KeyOrder: s.o.keyOrder}
-	req.Traceparent, req.Explain, req.NoTotal = traceparent.From(ctx), s.o.explain, s.noTotal || s.o.summary.after == nil
+	req.Traceparent = traceparent.From(ctx)
+	req.Explain = s.o.explain
+	req.NoTotal = s.noTotal || s.o.summary.after == nil
 	open := func(ctx context.Context, c service) (grpc.ServerStreamingClient[locuspb.QueryRowsResponse], error) {
 		return c.QueryRows(ctx, req)
 	}
 	var bad error
 	err := s.db.failOver(ctx, func(addr string, progressed func()) (again bool, err error) {
 		err = streamFrom(ctx, s.db, addr, open, func(m *locuspb.QueryRowsResponse) bool {
-			if req.Timestamp = m.Timestamp; m.Records > s.records {
+			req.Timestamp = m.Timestamp
+			if m.Records > s.records {
 				s.records = m.Records
 				progressed()
 			}

@@ -241,8 +241,11 @@ func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption)
 			db.QueryRows(ctx, span, q, opts...)(yield)
 			return
 		}
-		wire, skip, opts := q.wire(), q.Offset, opts
-		if wire.Offset = 0; skip > 0 {
+		wire := q.wire()
+		skip := q.Offset
+		opts := opts
+		wire.Offset = 0
+		if skip > 0 {
 			opts = append(slices.Clip(opts), KeyOrder())
 		}
 		for raw, err := range selectFunction.Stream(ctx, span, wire, opts...) {

@@ -81,7 +81,8 @@ func TestRangesAreAPartition(t *testing.T) {
 	for range 5000 {
 		whole := keys.Span{Start: key(random.IntN(10))}
 		end := int(whole.Start[0]) + 1 + random.IntN(10)
-		if whole.End = key(end); random.IntN(4) == 0 {
+		whole.End = key(end)
+		if random.IntN(4) == 0 {
 			whole.End = nil
 		}
 		var known []api.Route

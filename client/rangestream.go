@@ -48,7 +48,8 @@ func (f RangeFunc[In, Out]) Stream(ctx context.Context, span Span, in In, opts .
 			if err = s.run(ctx, span.ks, req, global, span.runOptions(opts)); err != nil {
 				span.ks.invalidateLayout(err)
 			}
-			if err = public(err, span.ks); s.begun {
+			err = public(err, span.ks)
+			if s.begun {
 				s.failed = span.ks.explainGone(ctx, l, err) // what was yielded can't be taken back
 				return nil
 			}
@@ -142,7 +143,8 @@ func subtractSpan(rest []keys.Span, covered keys.Span) ([]keys.Span, error) {
 	}
 	r := rest[i]
 	var left []keys.Span
-	if before := (keys.Span{Start: r.Start, End: covered.Start}); bytes.Compare(r.Start, covered.Start) < 0 {
+	before := (keys.Span{Start: r.Start, End: covered.Start})
+	if bytes.Compare(r.Start, covered.Start) < 0 {
 		left = append(left, before)
 	}
 	if after := (keys.Span{Start: covered.End, End: r.End}); covered.End != nil && !after.Empty() {

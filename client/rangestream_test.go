@@ -106,7 +106,8 @@ func TestErrorsOfStreams(t *testing.T) {
 		run := func(f RangeFunc[struct{}, string]) (n int, last error) {
 			for _, err := range f.Stream(ctx, ks.All(), struct{}{}, KeyOrder()) {
 				require.NoError(t, last, "something followed an error")
-				if last = err; err == nil {
+				last = err
+				if err == nil {
 					n++
 				}
 			}
@@ -201,7 +202,8 @@ func TestLeavingAStream(t *testing.T) {
 			var last error
 			for _, err := range streamKeys.Stream(ctx, ks.All(), struct{}{}) {
 				last = err
-				if got++; got == 3 && !byContext {
+				got++
+				if got == 3 && !byContext {
 					break
 				} else if got == 3 {
 					cancel()

@@ -107,7 +107,8 @@ func (db *DB) rename(ctx context.Context, req *locuspb.RenameKeyspaceRequest) (*
 	return call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RenameKeyspaceResponse, error) {
 		resp, err := c.RenameKeyspace(ctx, req)
 		if status.Code(err) == codes.Unimplemented {
-			if untried--; untried > 0 {
+			untried--
+			if untried > 0 {
 				return nil, &UnavailableError{Reason: "the node runs an earlier release, which can't rename keyspaces"}
 			}
 			err = &InvalidArgumentError{Reason: "the cluster runs an earlier release, which can't rename keyspaces: upgrade it, and repeat the request"}

@@ -224,8 +224,11 @@ func TestStreamsFollowARename(t *testing.T) {
 						return nil, true
 					} else if isOld(list.GetSpan()) && len(list.Id) > 0 {
 						return refuse(gone), true
-					} else if key := (keys.Layout{ID: ids.KeyspaceID(old)}).Encode([]byte("k")); isOld(list.GetSpan()) {
-						page = &locuspb.TaskResponse{Tasks: []*locuspb.Task{{Key: key}}, NextKey: key, NextId: []byte{1}}
+					} else {
+						key := (keys.Layout{ID: ids.KeyspaceID(old)}).Encode([]byte("k"))
+						if isOld(list.GetSpan()) {
+							page = &locuspb.TaskResponse{Tasks: []*locuspb.Task{{Key: key}}, NextKey: key, NextId: []byte{1}}
+						}
 					}
 					return &locuspb.Response{Result: &locuspb.Response_Task{Task: page}}, true
 				}

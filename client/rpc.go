@@ -213,7 +213,8 @@ func ifSupported[T any](db *DB, what string, f func(context.Context, service) (T
 	return func(ctx context.Context, c service) (T, error) {
 		resp, err := f(ctx, c)
 		if status.Code(err) == codes.Unimplemented {
-			if refused++; refused < len(db.nodes.order()) {
+			refused++
+			if refused < len(db.nodes.order()) {
 				return resp, &UnavailableError{Reason: "the node runs an earlier release, which does not support " + what}
 			}
 			err = &InvalidArgumentError{Reason: "the cluster runs an earlier release, which does not support " + what + ": upgrade all nodes first"}

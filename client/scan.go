@@ -254,7 +254,9 @@ func (s *scanner) readNearest(ctx context.Context, tiles []keys.Span) (enough bo
 		if s.o.reverse {
 			near = keys.Span{Start: tiles[len(tiles)-n].Start, End: tiles[len(tiles)-1].End}
 		}
-		s.read, s.rest, size = nil, nil, 0
+		s.read = nil
+		s.rest = nil
+		size = 0
 		err := s.takeFresh(ctx, near, n)
 		if err != nil {
 			return false, err
@@ -263,9 +265,12 @@ func (s *scanner) readNearest(ctx context.Context, tiles []keys.Span) (enough bo
 		for err == nil && w.More() && size <= s.o.page() {
 			var page *locuspb.ScanResponse
 			page, err = w.Next(ctx)
-			s.read, records, size = append(s.read, page), records+page.GetRecords(), size+sizeOfPage(page)
+			s.read = append(s.read, page)
+			records = records + page.GetRecords()
+			size = size + sizeOfPage(page)
 		}
-		if w.Close(); err != nil || records >= s.o.limit {
+		w.Close()
+		if err != nil || records >= s.o.limit {
 			return err == nil, err
 		}
 	}
@@ -356,7 +361,8 @@ func (s *scanner) emit(ctx context.Context, m *locuspb.ScanResponse, yield func(
 			if err := s.ks.db.interrupted(ctx); err != nil {
 				return false, err
 			}
-			if s.items++; !yield(item, nil) || s.items == s.o.limit {
+			s.items++
+			if !yield(item, nil) || s.items == s.o.limit {
 				return false, nil
 			}
 		}

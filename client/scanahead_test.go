@@ -47,7 +47,8 @@ func TestScanWhileRangesChange(t *testing.T) {
 		f, ks, all := withRanges(t, 20)
 		rnd := rand.New(rand.NewPCG(1, 2))
 		f.setIntercept(func(ids.StoreID, *locuspb.Request) (*locuspb.Response, bool) {
-			switch i := 1 + rnd.IntN(len(f.ranges)-2); rnd.IntN(20) {
+			i := 1 + rnd.IntN(len(f.ranges)-2)
+			switch rnd.IntN(20) {
 			case 0:
 				f.splitLocked(globalKey(rnd.IntN(len(all))))
 			case 1:
@@ -87,7 +88,9 @@ func TestScanWhileRangesChange(t *testing.T) {
 func TestScanNeedsOnlyTheRangesThatItReaches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, ks, all := withRanges(t, 20)
-		at, silent, began := AtTimestamp(Timestamp(ks.db.Token())), f.ranges[1+5].desc.ID, time.Now()
+		at := AtTimestamp(Timestamp(ks.db.Token()))
+		silent := f.ranges[1+5].desc.ID
+		began := time.Now()
 		f.setIntercept(func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
 			return nil, r.RangeId != uint64(silent)
 		})
@@ -98,7 +101,8 @@ func TestScanNeedsOnlyTheRangesThatItReaches(t *testing.T) {
 		var got []string
 		var failed error
 		for item, err := range ks.Scan(ctx, ks.All(), at) {
-			if failed = err; err == nil {
+			failed = err
+			if err == nil {
 				got = append(got, string(item.Key))
 			}
 		}
@@ -128,7 +132,8 @@ func TestL27SmallScansAreFresh(t *testing.T) {
 				f.mu.Unlock()
 				asked := map[uint64]bool{}
 				f.setIntercept(func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
-					if asked[r.RangeId] = true; r.GetClockAt() != nil && api.SpanFromProto(r.GetClockAt().Span).Contains(last) {
+					asked[r.RangeId] = true
+					if r.GetClockAt() != nil && api.SpanFromProto(r.GetClockAt().Span).Contains(last) {
 						return &locuspb.Response{Result: &locuspb.Response_ClockAt{ClockAt: &locuspb.ClockResponse{Clock: uint64(written)}}}, true
 					}
 					return nil, true

@@ -128,7 +128,9 @@ func (s *Sink) Claim(ctx context.Context) (Position, SinkStatus, error) {
 	if err != nil {
 		return nil, SinkStatus{}, public(err, s.ks)
 	}
-	s.created, s.run, s.saved = resp.Status.GetCreated(), resp.Status.GetRun(), resp.Position
+	s.created = resp.Status.GetCreated()
+	s.run = resp.Status.GetRun()
+	s.saved = resp.Position
 	status, err := s.status(resp.Status, asked)
 	return resp.Position, status, err
 }

@@ -143,7 +143,8 @@ func (s *subscription) receive(ctx context.Context) error {
 			err = s.next(stream)
 		}
 		if !keep() {
-			patient, err = true, &UnavailableError{Reason: "the node has sent no result in time"}
+			patient = true
+			err = &UnavailableError{Reason: "the node has sent no result in time"}
 		}
 		return stream, err
 	})
@@ -162,7 +163,9 @@ func (s *subscription) next(stream locuspb.Locus_SubscribeClient) error {
 	if err != nil || s.begun && m.Result == nil && m.Error == nil {
 		return err
 	}
-	s.req.After, s.req.Digest, s.begun = m.Timestamp, m.Digest, true
+	s.req.After = m.Timestamp
+	s.req.Digest = m.Digest
+	s.begun = true
 	s.db.driver.Observe(hlc.Timestamp(m.Timestamp))
 	mailbox.Put(s.newest, m)
 	return nil

@@ -361,7 +361,8 @@ func (tx *Tx) commit() (Timestamp, error) {
 				e.Want = conditionOf(c)
 			}
 		}
-		if e.Keyspace, e.Key = tx.userKey(e.Key); e.Exists {
+		e.Keyspace, e.Key = tx.userKey(e.Key)
+		if e.Exists {
 			e.Current.Key = e.Key
 		}
 	case *KeyspaceNotFoundError:

@@ -317,7 +317,11 @@ func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error
 	if old := tx.written[string(m.Key)]; old != nil {
 		delete(tx.adds, string(m.Key))
 		tx.size += len(m.Value) - len(old.Value)
-		old.Value, old.Delete, old.TtlMs, old.ExpiresMs, old.ByTable = m.Value, m.Delete, m.TtlMs, m.ExpiresMs, m.ByTable
+		old.Value = m.Value
+		old.Delete = m.Delete
+		old.TtlMs = m.TtlMs
+		old.ExpiresMs = m.ExpiresMs
+		old.ByTable = m.ByTable
 	} else {
 		tx.size += len(m.Key) + len(m.Value) + keys.WriteOverhead
 		tx.written[string(m.Key)], tx.request.Mutations = m, append(tx.request.Mutations, m)

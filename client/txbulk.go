@@ -47,7 +47,8 @@ func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
 	tx := p.tx
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	spans, found := make([]spanID, len(prefixes)), make([][]Item, len(prefixes))
+	spans := make([]spanID, len(prefixes))
+	found := make([][]Item, len(prefixes))
 	scans, ctx := errgroup.WithContext(tx.ctx)
 	scans.SetLimit(scansAtOnce)
 	for i, prefix := range prefixes {
@@ -72,7 +73,8 @@ func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
 		})
 	}
 	_ = scans.Wait()
-	tx.prefetched, tx.mustCheck = make(map[spanID][]Item, len(spans)), true
+	tx.prefetched = make(map[spanID][]Item, len(spans))
+	tx.mustCheck = true
 	for i, span := range spans {
 		tx.prefetched[span] = found[i] // no scan has the zero spanID
 	}

@@ -66,7 +66,8 @@ func (h *txHints) learn(reads []siteRead, written map[string]*locuspb.Mutation) 
 		writes[r.site] = writes[r.site] || written[string(r.key)] != nil
 	}
 	for s, wrote := range writes {
-		switch slot := &h.readers[s%hintSlots]; {
+		slot := &h.readers[s%hintSlots]
+		switch {
 		case wrote && h.onlyReads(s):
 			slot.Store(0)
 		case !wrote && !h.onlyReads(s):

@@ -53,7 +53,8 @@ func (s *proposalScript) answer(r *locuspb.Request) (resp *locuspb.Response) {
 	case get.GetReserve() == nil || string(get.Key[keys.Layout{ID: 1}.HeaderLen():]) == "secret":
 		return s.queueScript.answer(r)
 	default:
-		if s.gets = append(s.gets, get.Reserve); get.Reserve.Proposed == locuspb.Reserve_READ && len(s.proposals) > 0 {
+		s.gets = append(s.gets, get.Reserve)
+		if get.Reserve.Proposed == locuspb.Reserve_READ && len(s.proposals) > 0 {
 			resp, s.proposals = &locuspb.Response{Result: &locuspb.Response_Get{Get: s.proposals[0]}}, s.proposals[1:]
 		}
 		return resp
@@ -64,7 +65,8 @@ func (s *proposalScript) answer(r *locuspb.Request) (resp *locuspb.Response) {
 func (s *proposalScript) run(ctx context.Context, end func(*Tx) error) (seen []string, err error) {
 	_, err = rawclient.Of(s.db).Transact(ctx, s.options, func(tx *Tx) error {
 		item, err := tx.GetForUpdate(s.key("a"))
-		if seen = append(seen, string(item.Value)); err != nil || string(item.Value) == "7" {
+		seen = append(seen, string(item.Value))
+		if err != nil || string(item.Value) == "7" {
 			return err
 		}
 		return end(tx)
@@ -200,7 +202,8 @@ func TestTransactChoosesTheAnchor(t *testing.T) {
 				}
 			})
 			o := rawclient.TxOptions{Commit: func(_ context.Context, r *locuspb.TransactRequest) (*locuspb.Response, error) {
-				if last = r; c.conflict != "" && r.Txn.Run == 1 {
+				last = r
+				if c.conflict != "" && r.Txn.Run == 1 {
 					return nil, &api.ConflictError{Key: keys.Layout{ID: 1}.Encode([]byte(c.conflict))}
 				}
 				return &locuspb.Response{}, nil

@@ -79,7 +79,8 @@ func (tx *Tx) acquire(claims []claim) (answers []*locuspb.Response, err error) {
 			continue
 		}
 		end := min(i+window, len(claims))
-		if window = min(2*window, getsAtOnce); slices.Contains(answers[i+1:end], nil) {
+		window = min(2*window, getsAtOnce)
+		if slices.Contains(answers[i+1:end], nil) {
 			if err := tx.tryAll(claims[i:end], answers[i:end]); err != nil {
 				return nil, err
 			}

@@ -124,12 +124,14 @@ func (s *txScan) run(ctx context.Context, tx *Tx) (failed error) {
 	var err error
 	id := spanID{string(s.whole.Start), string(s.whole.End)}
 	items, prefetched := tx.prefetched[id]
-	if delete(tx.prefetched, id); !prefetched {
+	delete(tx.prefetched, id)
+	if !prefetched {
 		err = from.runIn(ctx, s.whole, next)
 	} else if len(items) > 0 {
 		next(items[0], nil)
 	}
-	if noteRead(); err != nil {
+	noteRead()
+	if err != nil {
 		if isKeyspaceNotFound(err) {
 			tx.noteDropped(s.layout.ID)
 		}
@@ -157,7 +159,8 @@ func (s *txScan) passOwn() (more bool) {
 	m := s.own[0]
 	s.own = s.own[1:]
 	item := itemOf(m)
-	if item.Key, item.Value = bytes.Clone(m.Key[s.layout.HeaderLen():]), bytes.Clone(item.Value); s.o.keysOnly && !m.Delete {
+	item.Key, item.Value = bytes.Clone(m.Key[s.layout.HeaderLen():]), bytes.Clone(item.Value)
+	if s.o.keysOnly && !m.Delete {
 		item.Value = []byte{}
 	}
 	return s.pass(m.Key, item)
@@ -165,7 +168,8 @@ func (s *txScan) passOwn() (more bool) {
 
 // pass moves past a global key, and yields its item unless that has no value.
 func (s *txScan) pass(key []byte, item Item) (more bool) {
-	if s.span = (keys.Span{Start: s.whole.Start, End: keys.Next(key)}); s.o.reverse {
+	s.span = (keys.Span{Start: s.whole.Start, End: keys.Next(key)})
+	if s.o.reverse {
 		s.span = keys.Span{Start: key, End: s.whole.End}
 	}
 	if item.Value == nil {

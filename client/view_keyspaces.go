@@ -108,7 +108,8 @@ func (o *readObserver) scanned(ctx context.Context, span Span, options readOptio
 				expires = item.Expires
 			}
 			last := l.Encode(item.Key) // the loop may modify the item
-			if count++; yield(item, nil) && count != options.limit {
+			count++
+			if yield(item, nil) && count != options.limit {
 				continue
 			}
 			if options.reverse {

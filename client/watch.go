@@ -430,7 +430,8 @@ func (w *Watcher) mark() (c Change, in time.Duration) {
 // change converts a change of a page. Its slices were allocated for it alone when the page was decoded.
 func (w *Watcher) change(m *locuspb.Change) Change {
 	c := Change{Kind: Delete, Key: m.Key[min(len(m.Key), w.layout.HeaderLen()):], Previous: m.Previous, Timestamp: Timestamp(m.Timestamp)}
-	if c.Expires = Timestamp(m.Expires); !m.Deleted {
+	c.Expires = Timestamp(m.Expires)
+	if !m.Deleted {
 		c.Kind, c.Value = Put, nonNil(m.Value)
 	}
 	return c

@@ -93,7 +93,8 @@ func TestAWatchHoldsItsPositions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pages := 0
 		f, ks := feedFake(t, func(op *locuspb.ChangesRequest) *locuspb.Response {
-			if pages++; pages > 1 {
+			pages++
+			if pages > 1 {
 				return nil
 			}
 			return emptyPage(op, op.From+7)
@@ -122,7 +123,8 @@ func TestAHoldStaysAtThePositionThatWasTaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pages := 0
 		f, ks := feedFake(t, func(op *locuspb.ChangesRequest) *locuspb.Response {
-			if pages++; pages > 1 {
+			pages++
+			if pages > 1 {
 				return nil
 			}
 			return emptyPage(op, op.From+7)
@@ -157,7 +159,8 @@ func TestAFailedWatchEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
 		f, ks := feedFake(t, func(*locuspb.ChangesRequest) *locuspb.Response {
-			if asked++; asked == 2 {
+			asked++
+			if asked == 2 {
 				return refuse(&api.KeyspaceNotFoundError{Name: "#1"})
 			}
 			return nil
@@ -187,7 +190,8 @@ func TestWatchOnAReleasedNode(t *testing.T) {
 		}
 		asked := 0
 		f, ks := feedFake(t, func(op *locuspb.ChangesRequest) *locuspb.Response {
-			if asked++; asked != 2 {
+			asked++
+			if asked != 2 {
 				return unknown()
 			}
 			page := emptyPage(op, op.From+1)

@@ -148,7 +148,8 @@ func (r RequestID) MarshalText() ([]byte, error) {
 
 // UnmarshalText reads what MarshalText returns.
 func (r *RequestID) UnmarshalText(text []byte) (err error) {
-	if *r = (RequestID{}); len(text) > 0 {
+	*r = (RequestID{})
+	if len(text) > 0 {
 		*r, err = ParseRequestID(string(text))
 	}
 	return err

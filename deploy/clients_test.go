@@ -36,7 +36,10 @@ func newMachine(t *testing.T) *machine {
 
 func (m *machine) start(t *testing.T, script string) (*exec.Cmd, *bytes.Buffer) {
 	c, out := exec.CommandContext(t.Context(), "sh", "-ec", script), new(bytes.Buffer)
-	c.Dir, c.Env, c.Stdout, c.Stderr = m.dir, m.env, out, t.Output()
+	c.Dir = m.dir
+	c.Env = m.env
+	c.Stdout = out
+	c.Stderr = t.Output()
 	require.NoError(t, m.Start(c))
 	return c, out
 }

@@ -25,7 +25,9 @@ func TestKubernetes(t *testing.T) {
 	}
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	etcd, peer, api := testflag.ReservePort(t), testflag.ReservePort(t), testflag.ReservePort(t)
+	etcd := testflag.ReservePort(t)
+	peer := testflag.ReservePort(t)
+	api := testflag.ReservePort(t)
 	serve(t, file("etcd.log"), "etcd", "--data-dir", file("etcd"), "--listen-client-urls", "http://"+etcd, "--advertise-client-urls", "http://"+etcd,
 		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", "http://"+peer, "--initial-cluster", "default=http://"+peer)
 

@@ -37,7 +37,8 @@ func TestMetricsExist(t *testing.T) {
 	for file, least := range map[string]int{dashboard: 40, read(t, "prometheus/alerts.yml"): 10} {
 		wanted := make(map[string]bool)
 		for _, name := range metric.FindAllString(file, -1) {
-			if wanted[name] = true; !names[name] && (runtime.GOOS == "linux" || !strings.HasPrefix(name, "process_")) {
+			wanted[name] = true
+			if !names[name] && (runtime.GOOS == "linux" || !strings.HasPrefix(name, "process_")) {
 				t.Errorf("a node has no metric %s", name)
 			}
 		}

@@ -225,7 +225,8 @@ func TestPackagesAreDescribed(t *testing.T) {
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), name, text, parser.PackageClauseOnly|parser.ParseComments)
 		require.NoError(t, err)
-		if dir := path.Dir(name); f.Doc != nil {
+		dir := path.Dir(name)
+		if f.Doc != nil {
 			described[dir] = true
 		} else if !described[dir] {
 			described[dir] = false

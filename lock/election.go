@@ -127,7 +127,8 @@ func (e *Election) follow(ctx context.Context, report func(Leader) bool) error {
 			if s, err = stateOf(c.Value, c.Timestamp); err != nil {
 				return err
 			}
-			if expiry.Reset(s.left); !report(s.Leader) {
+			expiry.Reset(s.left)
+			if !report(s.Leader) {
 				return nil
 			}
 		}

@@ -38,7 +38,9 @@ func (m *Mutex) Acquire(ctx context.Context, d time.Duration, value []byte) (Gra
 		return Grant{}, err
 	}
 	ctx = idempotency.ForRequest(ctx, []byte("acquire"), value)
-	began, l, keyed := m.now(), newListener(), idempotency.From(ctx) != nil
+	began := m.now()
+	l := newListener()
+	keyed := idempotency.From(ctx) != nil
 	defer func() {
 		if l.ended != nil {
 			l.stop()
@@ -58,7 +60,9 @@ func (m *Mutex) Acquire(ctx context.Context, d time.Duration, value []byte) (Gra
 		case !reply.Found:
 			return Grant{}, ErrLocked
 		case idempotency.From(ctx) != nil: // the reply may be that to an earlier attempt, so only its ticket counts
-			ctx, r.Ticket, l.ticket = idempotency.Without(ctx), reply.Ticket, reply.Ticket
+			ctx = idempotency.Without(ctx)
+			r.Ticket = reply.Ticket
+			l.ticket = reply.Ticket
 		case reply.Token != 0 && last.TTL == m.o.TTL && last.Op != lockqueue.Withdraw:
 			return Grant{Token(reply.Token), sent - sent/20, m.validity()}, nil
 		case reply.Token != 0:

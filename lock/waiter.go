@@ -31,7 +31,9 @@ func (w *waiter) wait(ctx context.Context) (Token, error) {
 	for {
 		token, pause, err := w.renew(ctx)
 		if err != nil && w.join.Op == lockqueue.Join && transient(err) && ctx.Err() == nil {
-			pause, err, w.sawHolder = retryPause, nil, false
+			pause = retryPause
+			err = nil
+			w.sawHolder = false
 		}
 		if token == 0 && err == nil {
 			token, err = w.listener.await(ctx, w.join.Ticket, pause)
@@ -61,7 +63,9 @@ func (w *waiter) renew(ctx context.Context) (Token, time.Duration, error) {
 		w.joined, w.join.Ticket = false, w.listener.nextTicket()
 		return 0, 0, nil
 	}
-	w.joined, w.renewed, w.sawHolder = true, sent, reply.Token == 0
+	w.joined = true
+	w.renewed = sent
+	w.sawHolder = reply.Token == 0
 	if reply.Token == 0 {
 		w.listener.start(w.m, result.Timestamp-1) // the grant can share the timestamp of this call
 	}
@@ -164,7 +168,8 @@ func (l *listener) await(ctx context.Context, ticket lockqueue.Ticket, timeout t
 				return Token(h.Token), nil
 			}
 		case err := <-l.ended:
-			if l.ended = nil; !transient(err) && !outdated(err) {
+			l.ended = nil
+			if !transient(err) && !outdated(err) {
 				return 0, err
 			}
 			timer.Reset(retryPause)

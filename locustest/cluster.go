@@ -126,7 +126,9 @@ func (c *Cluster) newNode(number int) (*Node, error) {
 	o := &n.Options
 	if network := c.network(); network != nil {
 		n.host = network.Host(data)
-		o.Listen, o.GossipListen, o.HTTPListen = network.FreeAddress(), network.FreeAddress(), network.FreeAddress()
+		o.Listen = network.FreeAddress()
+		o.GossipListen = network.FreeAddress()
+		o.HTTPListen = network.FreeAddress()
 		return n, nil
 	}
 	// With port 0, the kernel could give the ports of a stopped node to another socket.
@@ -134,7 +136,9 @@ func (c *Cluster) newNode(number int) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Listen, o.GossipListen, o.HTTPListen = addrs[0], addrs[1], addrs[2]
+	o.Listen = addrs[0]
+	o.GossipListen = addrs[1]
+	o.HTTPListen = addrs[2]
 	o.TickInterval, o.HeartbeatInterval = 30*time.Millisecond, 100*time.Millisecond
 	return n, nil
 }
@@ -194,7 +198,8 @@ func (n *Node) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if n.Node = node; n.host != nil {
+	n.Node = node
+	if n.host != nil {
 		n.Options.RedisListen = node.RedisAddr() // so that a restart keeps a port that the network chose
 	}
 	return nil

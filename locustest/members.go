@@ -16,7 +16,10 @@ type Place struct{ Region, Zone string }
 // Places starts one node in each of the places, which may repeat. After it, [Nodes] can ask for more nodes, which take the
 // places in turn.
 func Places(places ...Place) Option {
-	return func(c *config) { c.nodes, c.places = len(places), places }
+	return func(c *config) {
+		c.nodes = len(places)
+		c.places = places
+	}
 }
 
 // RegionDelay sets the delay of the links between nodes of different regions, as [Link.Delay] does. It needs fake time.
@@ -50,9 +53,13 @@ func (c *Cluster) AddNode(ctx context.Context, at Place) (*Node, error) {
 		return nil, err
 	}
 	o := &n.Options
-	o.Functions, o.Region, o.Zone = c.functions, at.Region, at.Zone
+	o.Functions = c.functions
+	o.Region = at.Region
+	o.Zone = at.Zone
 	if c.nodeFiles != (server.TLSFiles{}) {
-		o.Insecure, o.TLS, o.TLSNodeName = false, c.nodeFiles, nodeName
+		o.Insecure = false
+		o.TLS = c.nodeFiles
+		o.TLSNodeName = nodeName
 	}
 	for _, change := range c.cfg.configure {
 		change(number, o)

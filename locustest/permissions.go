@@ -112,7 +112,9 @@ func (c *Cluster) issue(template *x509.Certificate, lifetime time.Duration) (cli
 	if err != nil {
 		return client.TLSFiles{}, err
 	}
-	template.NotBefore, template.NotAfter, template.KeyUsage = time.Now().Add(-time.Hour), time.Now().Add(lifetime), x509.KeyUsageDigitalSignature
+	template.NotBefore = time.Now().Add(-time.Hour)
+	template.NotAfter = time.Now().Add(lifetime)
+	template.KeyUsage = x509.KeyUsageDigitalSignature
 	der, err1 := x509.CreateCertificate(rand.Reader, template, c.issuer.certificate, &key.PublicKey, c.issuer.key)
 	private, err2 := x509.MarshalECPrivateKey(key)
 	if err := errors.Join(err1, err2); err != nil {

@@ -192,7 +192,8 @@ func (p *planner) resolve(r *plannedRange, view *RangeView, arena []member) []me
 				arena = append(arena, p.member(view, rep))
 			}
 		}
-		if part := arena[from:len(arena):len(arena)]; wantVoter {
+		part := arena[from:len(arena):len(arena)]
+		if wantVoter {
 			r.voters = part
 		} else {
 			r.learners = part
@@ -370,8 +371,12 @@ func (p *planner) moveLease(r *plannedRange, to int) {
 		return
 	}
 	src, dst := &p.stores[r.leader], &p.stores[to]
-	src.leases, src.weight, src.balancing = src.leases-1, src.weight-r.weight, true
-	dst.leases, dst.weight, dst.balancing = dst.leases+1, dst.weight+r.weight, true
+	src.leases = src.leases - 1
+	src.weight = src.weight - r.weight
+	src.balancing = true
+	dst.leases = dst.leases + 1
+	dst.weight = dst.weight + r.weight
+	dst.balancing = true
 }
 
 // countLearner adds a new learner to a store's load.

@@ -142,7 +142,8 @@ func parseStore(t *testing.T, w string) StoreView {
 	if name, load, ok := strings.Cut(w, "@"); ok {
 		w, s.Requests = name, parseID(t, load, "")
 	}
-	switch id := w[:len(w)-1]; w[len(w)-1] {
+	id := w[:len(w)-1]
+	switch w[len(w)-1] {
 	case '?':
 		s.State, w = Suspect, id
 	case 'x':
@@ -217,7 +218,9 @@ func TestPlanBounds(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		v := randomView(rng, 1+rng.IntN(200), 1+rng.IntN(12))
 		lim := Limits{FillsPerStore: 1, Moves: 3, Transfers: 5, Splits: 4}
-		seen, filling, splits := map[uint64]bool{}, map[uint64]int{}, 0
+		seen := map[uint64]bool{}
+		filling := map[uint64]int{}
+		splits := 0
 		for _, op := range Plan(v, lim) {
 			if seen[op.RangeId] {
 				t.Fatalf("seed %d: two operators for range %d", seed, op.RangeId)
@@ -228,12 +231,14 @@ func TestPlanBounds(t *testing.T) {
 				t.Fatalf("seed %d: %v for a range that must be left alone: %+v", seed, op, r)
 			}
 			if s := op.GetSplit(); s != nil {
-				if splits++; splits > lim.Splits || r.Split == nil {
+				splits++
+				if splits > lim.Splits || r.Split == nil {
 					t.Fatalf("seed %d: %d splits at once, the last of %+v", seed, splits, r)
 				}
 			}
 			if add := op.GetAddLearner(); add != nil {
-				if filling[add.StoreId]++; filling[add.StoreId] > fillLarge {
+				filling[add.StoreId]++
+				if filling[add.StoreId] > fillLarge {
 					t.Fatalf("seed %d: %d learners for store %d at once", seed, filling[add.StoreId], add.StoreId)
 				}
 				if _, has := r.Desc.On(ids.StoreID(add.StoreId)); has {
@@ -338,7 +343,8 @@ func ledByTheFirst(stores ...StoreView) *View {
 func TestANewStoreGetsLargeRanges(t *testing.T) {
 	v := evenView(40, 3)
 	for i := range v.Ranges {
-		if v.Ranges[i].Bytes = 0; i >= 38 {
+		v.Ranges[i].Bytes = 0
+		if i >= 38 {
 			v.Ranges[i].Bytes = 600 << 20
 		}
 	}

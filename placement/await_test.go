@@ -96,7 +96,8 @@ func TestMapsOfEarlierTermsAreIgnored(t *testing.T) {
 	if again.MapVersion != resp.MapVersion || again.NextMs == 1 {
 		t.Fatalf("the same again: %v", again)
 	}
-	if next.take(1); next.take(3).MapVersion <= resp.MapVersion {
+	next.take(1)
+	if next.take(3).MapVersion <= resp.MapVersion {
 		t.Fatal("the whole map is no news")
 	}
 

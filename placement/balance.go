@@ -125,7 +125,8 @@ func (b *replicaBalance) moveFrom(src int) bool {
 		if busy || d.NearlyFull || d.Draining || d.NotReady || d.Slow || tried[d.zone] == targetSearch {
 			continue
 		}
-		if tried[d.zone]++; tried[d.zone] == 1 {
+		tried[d.zone]++
+		if tried[d.zone] == 1 {
 			candidates[d.zone] = b.candidates(src, d.zone)
 		}
 		switch r := b.pickMove(src, dst, candidates[d.zone]); {

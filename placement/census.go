@@ -56,7 +56,10 @@ func (d *core) factsOf(now time.Duration, id ids.StoreID) storeFacts {
 		return storeFacts{StoreView: StoreView{ID: id, State: Dead}}
 	}
 	f := storeFacts{d.storeView(n), n.state == Up && n.silence(now) >= d.o.reportWait(), n.priorSilence >= d.o.SuspectAfter}
-	f.Capacity, f.Available, f.MinFree, f.Requests = 0, 0, 0, 0
+	f.Capacity = 0
+	f.Available = 0
+	f.MinFree = 0
+	f.Requests = 0
 	return f
 }
 
@@ -108,7 +111,8 @@ func (d *core) recount(now time.Duration) bool {
 	d.cl.reports = 0
 	for ; len(c.stale) > 0; c.stale = c.stale[1:] {
 		for r := range d.cl.tiles.walk(c.stale[0]) {
-			if most--; most < 0 {
+			most--
+			if most < 0 {
 				c.stale[0].Start = r.desc.Span.Start
 				return false
 			}
@@ -134,7 +138,8 @@ func (d *Driver) whenCounted(f func(*core) error) (err error) {
 				return
 			}
 			now := c.o.Now()
-			if c.cl.updateLiveness(now, c.since, &c.o); c.recount(now) {
+			c.cl.updateLiveness(now, c.since, &c.o)
+			if c.recount(now) {
 				err = f(c)
 				return
 			}

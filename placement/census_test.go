@@ -19,7 +19,10 @@ func (d *core) checkCensus(now time.Duration) error {
 		if !equalKey(r.desc.Span.Start, next) || !r.placed || previous != nil && previous.source == unknown && r.source == unknown {
 			return fmt.Errorf("%s follows a tile that ends at %q", r.desc, next)
 		}
-		if next, previous, tiles = r.desc.Span.End, r, tiles+1; r.source != reported {
+		next = r.desc.Span.End
+		previous = r
+		tiles = tiles + 1
+		if r.source != reported {
 			holes++
 		}
 	}
@@ -57,7 +60,8 @@ func (d *core) checkCensus(now time.Duration) error {
 		if l := d.cl.lists[key.kind][key.of]; l != nil {
 			got = sums{ordered.AsMap(&l.tree).Keys(), l.bytes, l.weight}
 		}
-		if slices.Sort(s.ranges); !slices.Equal(got.ranges, s.ranges) || got.bytes != s.bytes || got.weight != s.weight {
+		slices.Sort(s.ranges)
+		if !slices.Equal(got.ranges, s.ranges) || got.bytes != s.bytes || got.weight != s.weight {
 			return fmt.Errorf("list %v is %v, and a recount gives %v", key, got, s)
 		}
 	}

@@ -161,7 +161,8 @@ func (c *cluster) changeAll() {
 // retile gives a range a descriptor with other bounds. Where ranges overlap, that can change which of them are tiles.
 func (c *cluster) retile(r *rangeState, d *topology.Descriptor) {
 	c.withdraw(r)
-	if r.desc = d; !c.place(r) {
+	r.desc = d
+	if !c.place(r) {
 		c.outdated[r.id] = r
 	}
 	c.changeAll()
@@ -180,9 +181,13 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	if infoChanged(n.info, req.Node) || stateChanged(n.info, req.Node) {
 		c.version++
 	}
-	n.info, n.heard, n.mapVersion = withVerdict(req.Node, n.info.GetSlow()), now, req.MapVersion
+	n.info = withVerdict(req.Node, n.info.GetSlow())
+	n.heard = now
+	n.mapVersion = req.MapVersion
 	n.speed = cmp.Or(req.Node.Speed, &locuspb.NodeSpeed{}) // earlier releases measure nothing
-	n.heardFrom, n.priorSilence, n.succeeded = true, 0, false
+	n.heardFrom = true
+	n.priorSilence = 0
+	n.succeeded = false
 	n.supports, n.ready = numberOf(req.Node.Supports), numberOf(req.Node.Ready)
 	n.holdsVersion, n.readableFrom = req.HoldsVersion, hlc.Timestamp(req.ReadableFrom)
 	if n.taken = n.follows(req); n.taken {
@@ -228,7 +233,10 @@ func (c *cluster) report(now time.Duration, from ids.StoreID, m *locuspb.RangeRe
 			r.merge = mergeAttempts{}
 			r.weighAgain(now)
 		}
-		r.desc, r.wire, r.split, r.settled = d, m.Descriptor_, nil, false
+		r.desc = d
+		r.wire = m.Descriptor_
+		r.split = nil
+		r.settled = false
 		c.change(r)
 		c.takeFounders(r)
 	}
@@ -261,7 +269,9 @@ func (c *cluster) updateLeader(now time.Duration, r *rangeState, from ids.StoreI
 		r.weighAgain(now)
 	}
 	r.reportedWork = time.Duration(min(m.WorkUs, uint64(time.Hour/time.Microsecond))) * time.Microsecond
-	r.leader, r.term, r.applied = from, term, ids.Index(m.Applied)
+	r.leader = from
+	r.term = term
+	r.applied = ids.Index(m.Applied)
 	r.bytes, r.records = m.ApproxBytes, m.ApproxRecords
 	if m.Cold && !r.cold {
 		c.planSoon(r) // its left neighbour may be waiting to merge with it

@@ -268,7 +268,12 @@ func TestHealthyVoters(t *testing.T) {
 		c.nodes[store] = &node{state: Up}
 	}
 	c.nodes[4].state = Dead
-	const stays, comes, goes, learns = topology.Voter, topology.VoterIncoming, topology.VoterOutgoing, topology.Learner
+	const (
+		stays  = topology.Voter
+		comes  = topology.VoterIncoming
+		goes   = topology.VoterOutgoing
+		learns = topology.Learner
+	)
 	for _, x := range []struct {
 		roles []topology.Role // of the replicas on s1, s2 and so on
 		want  int

@@ -27,15 +27,18 @@ func (p *planner) findScales() {
 	var bytes, replicas, capacity, disks float64
 	for i := range p.stores {
 		s := &p.stores[i]
-		bytes, replicas = bytes+float64(s.bytes), replicas+float64(s.replicas)
+		bytes = bytes + float64(s.bytes)
+		replicas = replicas + float64(s.replicas)
 		if s.stays() && s.Capacity > 0 {
-			capacity, disks = capacity+float64(s.Capacity), disks+1
+			capacity = capacity + float64(s.Capacity)
+			disks = disks + 1
 		}
 	}
 	p.unit = max(leastUnit, bytes/max(replicas, 1))
 	for i := range p.stores {
 		s := &p.stores[i]
-		if s.share = 1; s.Capacity > 0 && disks > 0 {
+		s.share = 1
+		if s.Capacity > 0 && disks > 0 {
 			s.share = float64(s.Capacity) * disks / capacity
 		}
 	}
@@ -47,7 +50,8 @@ func (s *storeLoad) countLevel() float64 { return float64(s.replicas) / s.share 
 
 // slope is half of the rate at which the sum grows with the range's replicas on a store that has got `more` of them.
 func (p *planner) slope(r *plannedRange, at int, more float64) float64 {
-	s, size := &p.stores[at], float64(r.Bytes)/p.unit
+	s := &p.stores[at]
+	size := float64(r.Bytes) / p.unit
 	return (size*(float64(s.bytes)/p.unit+more*size) + countWeight*(float64(s.replicas)+more)) / s.share
 }
 

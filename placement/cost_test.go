@@ -37,7 +37,9 @@ func TestL40RangesDoNotReturn(t *testing.T) {
 }
 
 func TestFiveVotersOnlyIfTheySurviveARegion(t *testing.T) {
-	eu, us, ap := locality.Place{Region: "eu"}, locality.Place{Region: "us"}, locality.Place{Region: "ap"}
+	eu := locality.Place{Region: "eu"}
+	us := locality.Place{Region: "us"}
+	ap := locality.Place{Region: "ap"}
 	require.Equal(t, 4, spreadVoters([]locality.Place{eu, eu, eu, us, ap}))
 	require.Equal(t, 5, spreadVoters([]locality.Place{eu, eu, us, us, ap}))
 	require.Equal(t, 5, spreadVoters([]locality.Place{eu, eu, eu, eu, us}))

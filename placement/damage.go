@@ -126,7 +126,8 @@ func (d *Driver) RepairRange(id ids.RangeID) (stores []uint64, err error) {
 			if x.r.id != id {
 				continue
 			}
-			if stores = append(stores, uint64(x.Store)); !x.repairing() {
+			stores = append(stores, uint64(x.Store))
+			if !x.repairing() {
 				c.allowRepair(x)
 			}
 		}

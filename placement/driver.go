@@ -280,7 +280,10 @@ func (d *core) endTerm() {
 	for _, p := range d.propagations {
 		p.answer(d, notDriver)
 	}
-	d.running, d.pending, d.creations, d.propagations = nil, nil, nil, nil
+	d.running = nil
+	d.pending = nil
+	d.creations = nil
+	d.propagations = nil
 }
 
 // beginTerm reads the term number, claims the next one, and reads the records.
@@ -387,7 +390,9 @@ func (d *core) firstRecordsWritten(err error) {
 		d.lose(err)
 		return
 	}
-	d.cat.nextRange, d.cat.nextStore, d.cat.nextKeyspace = firstFreeRange, d.o.Self.StoreId+1, firstFreeKeyspace
+	d.cat.nextRange = firstFreeRange
+	d.cat.nextStore = d.o.Self.StoreId + 1
+	d.cat.nextKeyspace = firstFreeKeyspace
 	d.cat.putStore(durableInfo(d.o.Self))
 	d.cat.version = firstVersion(d.o.Self)
 	d.cat.putSpace(firstKeyspace(d.o.Self))
@@ -398,7 +403,9 @@ func (d *core) firstRecordsWritten(err error) {
 // deletion of the data of dropped ones.
 func (d *core) serve() {
 	now := d.o.Now()
-	d.phase, d.since, d.planned = serving, now, now
+	d.phase = serving
+	d.since = now
+	d.planned = now
 	for _, info := range d.cat.stores {
 		d.cl.admit(now, info)
 	}

@@ -354,7 +354,8 @@ func TestWriteErrors(t *testing.T) {
 		if (b.lost != nil) != tc.ends || b.Serving() == tc.ends {
 			t.Errorf("%v: lost %v, serving %t", tc.err, b.lost, b.Serving())
 		}
-		if rec.fail = nil; !tc.ends {
+		rec.fail = nil
+		if !tc.ends {
 			if got, err := b.join("n2", "a2"); err != nil || got != 2 {
 				t.Errorf("%v: join afterwards %d, %v", tc.err, got, err)
 			}
@@ -568,7 +569,8 @@ func TestLiveness(t *testing.T) {
 	}
 	expect := func(want string) {
 		t.Helper()
-		if b.Tick(); state() != want {
+		b.Tick()
+		if state() != want {
 			t.Errorf("at %s: %s, want %s", b.now, state(), want)
 		}
 	}
@@ -688,7 +690,9 @@ func TestOperatorLife(t *testing.T) {
 		if n != 4 || out > 4500*time.Millisecond {
 			t.Fatalf("handed out %d times in 5 s, the last after %s", n, out)
 		}
-		last, begun, n = begun, b.now, 1
+		last = begun
+		begun = b.now
+		n = 1
 		pauses = append(pauses, begun-last-b.core.o.OperatorTimeout)
 	}
 	for i := 1; i < len(pauses); i++ {

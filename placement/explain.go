@@ -67,7 +67,9 @@ func (r *plannedRange) explainBusy() {
 // takes notes the step that the range takes.
 func (r *plannedRange) takes(op *locuspb.Operator) {
 	if e := r.explanation; e != nil {
-		e.Next, e.Waits, e.Queued = DescribeStep(op, r.Desc)+": "+op.Reason, "", false
+		e.Next = DescribeStep(op, r.Desc) + ": " + op.Reason
+		e.Waits = ""
+		e.Queued = false
 	}
 }
 

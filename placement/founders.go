@@ -116,7 +116,9 @@ func (d *core) foundersOf(now time.Duration, r *rangeState) []ids.ReplicaID {
 		return voterIDs(r.desc)
 	}
 	if locality.BeingPlaced(d.keyspaceOf(r)) {
-		r.founders, r.foundersUntil, r.foundersSince = voterIDs(r.desc), now+foundedFor, d.cl.livenesses
+		r.founders = voterIDs(r.desc)
+		r.foundersUntil = now + foundedFor
+		r.foundersSince = d.cl.livenesses
 	}
 	if now >= r.foundersUntil {
 		r.founders = nil
@@ -143,7 +145,8 @@ func (r *plannedRange) keepsFounder(removed ...uint64) bool {
 func (p *planner) keepFounders(r *plannedRange) {
 	for i := range r.voters {
 		m := &r.voters[i]
-		if others := r.keepsFounder(uint64(m.ID)); m.going { // its removal is tried in any case
+		others := r.keepsFounder(uint64(m.ID))
+		if m.going { // its removal is tried in any case
 			m.kept = m.kept && !others
 		} else if m.founder && !others && !p.stores[m.at].NearlyFull {
 			m.kept = true

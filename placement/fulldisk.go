@@ -94,7 +94,8 @@ func (d *core) fullStores(p *planner, stores []uint64) []*locuspb.FullStore {
 	var out []*locuspb.FullStore
 	for i := range p.stores {
 		s := &p.stores[i]
-		if n := d.cl.nodes[s.ID]; slices.Contains(stores, uint64(s.ID)) {
+		n := d.cl.nodes[s.ID]
+		if slices.Contains(stores, uint64(s.ID)) {
 			stuck, systemStays := p.stuck(i)
 			out = append(out, &locuspb.FullStore{
 				StoreId: uint64(s.ID), Replicas: uint64(len(n.holding)), AvailableBytes: s.Available, MinFreeBytes: s.MinFree,

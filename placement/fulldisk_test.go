@@ -59,7 +59,9 @@ func (w *world) lookAtDisk(id ids.StoreID) {
 		}
 	}
 	info := proto.CloneOf(s.info) // the driver still uses the last one
-	info.CapacityBytes, info.MinFreeBytes, info.AvailableBytes = d.capacity, simMinFree, d.capacity-min(used, d.capacity)
+	info.CapacityBytes = d.capacity
+	info.MinFreeBytes = simMinFree
+	info.AvailableBytes = d.capacity - min(used, d.capacity)
 	info.NearlyFull = info.AvailableBytes < simMinFree || s.info.NearlyFull && info.AvailableBytes < simMinFree/10*11
 	s.info = info
 	if info.NearlyFull && !w.mayFill[id] {

@@ -88,7 +88,8 @@ func (d *core) addMap(now time.Duration, resp *locuspb.HeartbeatResponse, have u
 	if resp.MapVersion == have {
 		return
 	}
-	if resp.Nodes, resp.Lost = d.nodeInfos(now), d.lost.wire(); resp.Page == nil {
+	resp.Nodes, resp.Lost = d.nodeInfos(now), d.lost.wire()
+	if resp.Page == nil {
 		resp.Routes, resp.Keyspaces = d.cl.routesSince(d.versionIn(have)), d.keyspaces(true)
 	}
 }

@@ -42,7 +42,9 @@ func (b *holdBench) begin() {
 func (b *holdBench) next() *holdBench {
 	b.Stop()
 	n := &holdBench{dropBench: &dropBench{bench: started(b.t, b.rec), clock: b.clock}}
-	n.has, n.holds, n.readable = b.has, b.holds, b.readable
+	n.has = b.has
+	n.holds = b.holds
+	n.readable = b.readable
 	return n
 }
 
@@ -360,7 +362,9 @@ func TestALateRenewalEndsNoHold(t *testing.T) {
 // of returns the request of an owner for a hold. All have the same timestamp.
 func (b *holdBench) of(by *locuspb.Holder, i int, name string) *locuspb.HoldRequest {
 	req := b.request(i, uint64(hlc.Make(time.Hour.Milliseconds(), 0)), time.Minute)
-	req.Holder, req.Name, req.Backup = by, name, new(false)
+	req.Holder = by
+	req.Name = name
+	req.Backup = new(false)
 	return req
 }
 
@@ -375,7 +379,9 @@ func (b *holdBench) wantHolds(what string, want ...int) {
 
 func TestU19AHoldBelongsToItsUser(t *testing.T) {
 	b := newHoldBench(t)
-	ann, bob, root := &locuspb.Holder{Owner: "ann"}, &locuspb.Holder{Owner: "bob"}, &locuspb.Holder{Owner: "root", Admin: true}
+	ann := &locuspb.Holder{Owner: "ann"}
+	bob := &locuspb.Holder{Owner: "bob"}
+	root := &locuspb.Holder{Owner: "root", Admin: true}
 	b.ask(b.of(ann, 1, ""))
 	b.ask(b.of(ann, 2, ""))
 	b.ask(b.of(&locuspb.Holder{Owner: "@10.0.0.1", Admin: true}, 3, ""))
@@ -449,7 +455,8 @@ func TestACrashLoopLeavesRoomForHolds(t *testing.T) {
 	if err := table.Admit(named(5000), nil); err != nil {
 		t.Fatalf("a hold that replaces another: %v", err)
 	}
-	if table.Put(named(1)); table.Admit(named(5000), nil) == nil {
+	table.Put(named(1))
+	if table.Admit(named(5000), nil) == nil {
 		t.Fatal("a third hold of one name was admitted above the limit")
 	}
 	if err := errors.Join(add("ann", false, "watch", nil), add("root", true, "snapshot", nil)); err != nil {

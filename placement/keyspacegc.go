@@ -70,7 +70,8 @@ type deleter struct {
 // beginGC has the data of a dropped keyspace deleted once the nodes have had time to learn of the drop.
 func (d *core) beginGC(ks *locuspb.Keyspace, now time.Duration) {
 	p := &propagation{name: ks.Name, version: d.mapVersion()}
-	if d.drops = append(d.drops, p); ks.DroppedAt == dropPending {
+	d.drops = append(d.drops, p)
+	if ks.DroppedAt == dropPending {
 		p.await(d, d.then(func(error) {}, func() { d.dateDrop(ks) })) // after an error, the next driver continues
 		return
 	}
@@ -93,7 +94,9 @@ func (d *core) addPart(g *keyspaceGC, span keys.Span, due time.Duration) {
 func (d *core) deleteDropped(now time.Duration) {
 	for i := range min(max(1, d.cl.countNodes(Up)), maxDeleters) {
 		if e := &d.deletion.deleters[i]; !e.busy && now >= e.resume {
-			e.busy, e.began, e.left = true, now, deleteSteps
+			e.busy = true
+			e.began = now
+			e.left = deleteSteps
 			d.deleteStep(e, now)
 		}
 	}
@@ -139,8 +142,11 @@ func (d *core) stepEnded(e *deleter, more bool, err error) {
 	now := d.o.Now()
 	if err != nil {
 		d.giveBack(e, now+deleteRetry)
-	} else if d.deletion.lastStep = d.clock; !more {
-		d.endPart(e)
+	} else {
+		d.deletion.lastStep = d.clock
+		if !more {
+			d.endPart(e)
+		}
 	}
 	d.deleteStep(e, now)
 }

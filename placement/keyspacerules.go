@@ -33,7 +33,9 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 	if ks.Replicas > maxReplicas {
 		return &api.LimitError{What: "number of replicas", Limit: maxReplicas, Got: int64(ks.Replicas)}
 	}
-	was, rules, nodes := locality.RulesOf(old), locality.RulesOf(ks), d.cl.staying()
+	was := locality.RulesOf(old)
+	rules := locality.RulesOf(ks)
+	nodes := d.cl.staying()
 	if old == nil || IsOwn(ks.Name) || ks.Strict || ks.LeaseRegion != "" || len(ks.Regions) > 0 {
 		if err := cmp.Or(d.needVersion(version.Regions), d.nodesReported()); err != nil {
 			return err
@@ -42,14 +44,16 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 	if rules.Strict && !was.Strict {
 		was = locality.Rules{}
 	}
-	regions, zones := level{"region", (*locuspb.NodeInfo).GetRegion}, level{"zone", (*locuspb.NodeInfo).GetZone}
+	regions := level{"region", (*locuspb.NodeInfo).GetRegion}
+	zones := level{"zone", (*locuspb.NodeInfo).GetZone}
 	if err := cmp.Or(
 		regions.check(nodes, ks.Name, ks.Regions, ks.LeaseRegion, append([]string{was.Lease.Region}, was.Regions...)),
 		zones.check(nodes, ks.Name, ks.Zones, ks.LeaseZone, append([]string{was.Lease.Zone}, was.Zones...)),
 	); err != nil {
 		return err
 	}
-	replicas, hosts := d.replicasOf(ks), len(allowedBy(nodes, rules))
+	replicas := d.replicasOf(ks)
+	hosts := len(allowedBy(nodes, rules))
 	switch looser := replicas <= d.replicasOf(old) && hosts >= len(allowedBy(nodes, was)); {
 	case rules.Strict && rules.Where() == "":
 		return invalid("keyspace %s would be strict without regions or zones: give --regions or --zones, or --strict=false", ks.Name)
@@ -97,7 +101,8 @@ func (l level) checkLabel(nodes []*node, label string) error {
 		}
 		labels = append(labels, l.label(n.info))
 	}
-	if slices.Sort(labels); !slices.Contains(labels, label) {
+	slices.Sort(labels)
+	if !slices.Contains(labels, label) {
 		return invalid("no node is in %s %q: the %[1]ss are %[3]s", l.name, label, english.WordSeries(slices.Compact(labels), "and"))
 	}
 	return nil
@@ -147,7 +152,9 @@ func (d *core) inheritRules(ks *locuspb.Keyspace) {
 // withIndexes returns an altered keyspace, followed by that of its indexes if this has to change with it.
 func (d *core) withIndexes(old, ks *locuspb.Keyspace) ([]*locuspb.Keyspace, error) {
 	indexes := d.cat.spaces[ks.Name+keys.IndexSuffix]
-	was, rules, theirs := locality.RulesOf(old), locality.RulesOf(ks), locality.RulesOf(indexes)
+	was := locality.RulesOf(old)
+	rules := locality.RulesOf(ks)
+	theirs := locality.RulesOf(indexes)
 	follows := rules.Strict && !rules.Loosens(theirs) || theirs.IsZero() || theirs.Equal(was)
 	inStep := d.replicasOf(indexes) == d.replicasOf(old)
 	same := rules.Equal(was) && (rules.IsZero() || ks.Replicas == old.Replicas)
@@ -155,7 +162,8 @@ func (d *core) withIndexes(old, ks *locuspb.Keyspace) ([]*locuspb.Keyspace, erro
 		return []*locuspb.Keyspace{ks}, checkBinding(ks, d.cat.spaces[keys.Partner(ks.Name)])
 	}
 	next := proto.CloneOf(indexes)
-	if rules.Apply(next); inStep || len(allowedBy(d.cl.staying(), rules)) < d.replicasOf(next) && rules.Where() != "" {
+	rules.Apply(next)
+	if inStep || len(allowedBy(d.cl.staying(), rules)) < d.replicasOf(next) && rules.Where() != "" {
 		next.Replicas = ks.Replicas
 	}
 	return []*locuspb.Keyspace{ks, next}, nil
@@ -164,9 +172,11 @@ func (d *core) withIndexes(old, ks *locuspb.Keyspace) ([]*locuspb.Keyspace, erro
 // checkBinding returns an error if a table's records are strictly bound and its indexes are not bound likewise. The
 // keyspaces may come in either order, and partner may be nil.
 func checkBinding(ks, partner *locuspb.Keyspace) error {
-	records, indexes := ks, partner
+	records := ks
+	indexes := partner
 	if strings.HasSuffix(ks.Name, keys.IndexSuffix) {
-		records, indexes = partner, ks
+		records = partner
+		indexes = ks
 	}
 	if rules := locality.RulesOf(records); indexes != nil && locality.RulesOf(indexes).Loosens(rules) {
 		return invalid("keyspace %s is strictly bound to %s, so keyspace %s, which has its indexes, must be too", records.Name, rules.Where(), indexes.Name)

@@ -118,7 +118,10 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 		same := newKeyspace(req, old.Id)
 		d.inheritRules(same)
 		same.Merge = initialMerge(req.Merge, d.cat.version.at)
-		same.CreatedBy, same.NamedAt, same.Creator, same.InitialRanges = old.CreatedBy, old.NamedAt, old.Creator, old.InitialRanges
+		same.CreatedBy = old.CreatedBy
+		same.NamedAt = old.NamedAt
+		same.Creator = old.Creator
+		same.InitialRanges = old.InitialRanges
 		if req.RequestId != 0 && req.RequestId == old.CreatedBy || old.Creating && proto.Equal(old, same) {
 			return old, nil, nil
 		}
@@ -133,7 +136,8 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 	}
 	ks := newKeyspace(req, uint32(d.cat.nextKeyspace))
 	// Inherited preferences are not checked, so that tables can be created while a zone is lost.
-	if d.inheritRules(ks); ks.Strict || !locality.RulesOf(req).IsZero() {
+	d.inheritRules(ks)
+	if ks.Strict || !locality.RulesOf(req).IsZero() {
 		if err := cmp.Or(d.checkRules(nil, ks), checkBinding(ks, d.cat.spaces[keys.Partner(ks.Name)])); err != nil {
 			return nil, nil, err
 		}
@@ -306,7 +310,9 @@ func (d *core) prepareDrop(req *locuspb.DropKeyspaceRequest) (*locuspb.Keyspace,
 // droppedKeyspace is the record of a keyspace that has been dropped.
 func (d *core) droppedKeyspace(ks *locuspb.Keyspace) *locuspb.Keyspace {
 	gone := proto.CloneOf(ks)
-	gone.Dropped, gone.Creating, gone.SplitAt = true, false, nil
+	gone.Dropped = true
+	gone.Creating = false
+	gone.SplitAt = nil
 	if d.backedUpTo() != dropPending && !keys.ForRestores(ks.Name) {
 		gone.DroppedAt = dropPending
 	}

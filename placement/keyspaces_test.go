@@ -229,7 +229,8 @@ func TestNextDriverContinuesCreation(t *testing.T) {
 	wantError[*api.KeyspaceExistsError](t, other)
 	var made *locuspb.Keyspace
 	next.CreateKeyspace(req, func(ks *locuspb.Keyspace, e error) {
-		if made = ks; e != nil {
+		made = ks
+		if e != nil {
 			t.Error(e)
 		}
 	})
@@ -289,7 +290,8 @@ func TestDrop(t *testing.T) {
 		t.Helper()
 		var made *locuspb.Keyspace
 		o.CreateKeyspace(&locuspb.CreateKeyspaceRequest{Name: name, SplitAt: [][]byte{[]byte("m")}}, func(ks *locuspb.Keyspace, e error) {
-			if made = ks; e != nil {
+			made = ks
+			if e != nil {
 				t.Error(e)
 			}
 		})
@@ -382,7 +384,9 @@ func TestSplitRange(t *testing.T) {
 	ask := func(id uint64, key []byte) (resp *locuspb.SplitRangeResponse, err error) {
 		answered := false
 		o.SplitRange(&locuspb.SplitRangeRequest{RangeId: id, Key: key}, func(r *locuspb.SplitRangeResponse, e error) {
-			resp, err, answered = r, e, true
+			resp = r
+			err = e
+			answered = true
 		})
 		o.rounds(6, func() bool { return answered })
 		return resp, err

@@ -247,7 +247,9 @@ func (b *leaseBalance) moveHeavy(src int) bool {
 				continue
 			}
 			if gain := (r.weight - 1) * (b.difference(src, m.at) - (r.weight - 1)); gain > most {
-				best, to, most = r, m.at, gain
+				best = r
+				to = m.at
+				most = gain
 			}
 		}
 	}

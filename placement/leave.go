@@ -132,7 +132,8 @@ func (d *core) mayLeave(id ids.StoreID) error {
 
 // setLeave applies a store's record, which may be nil, to the state in memory.
 func (d *core) setLeave(id ids.StoreID, record *locuspb.Leave) {
-	if d.cat.leaves[id] = record; record == nil {
+	d.cat.leaves[id] = record
+	if record == nil {
 		delete(d.cat.leaves, id)
 	}
 	n := d.cl.nodes[id]
@@ -214,7 +215,9 @@ type usage struct {
 
 // usageOf leaves out the ranges of dropped keyspaces that have no leaseholder: they may have lost their majority for good.
 func (d *core) usageOf(id ids.StoreID, now time.Duration) usage {
-	on, remembered, abandoned := d.cl.listOf(listReplicas, id), d.cl.listOf(listRemembered, id), d.cl.listOf(listAbandoned, id)
+	on := d.cl.listOf(listReplicas, id)
+	remembered := d.cl.listOf(listRemembered, id)
+	abandoned := d.cl.listOf(listAbandoned, id)
 	return usage{at: now, replicas: uint64(on.len() + remembered.len() - abandoned.len()), bytes: on.size() - abandoned.size()}
 }
 

@@ -27,7 +27,9 @@ func (w *world) operated(zones ...string) {
 			w.joinLatest(fmt.Sprintf("node-%d", id), "")
 		}
 		w.stores[id].describe(func(info *locuspb.NodeInfo) {
-			info.Zone, info.Supports, info.Ready = zone, uint32(version.Supported), uint32(version.Supported)
+			info.Zone = zone
+			info.Supports = uint32(version.Supported)
+			info.Ready = uint32(version.Supported)
 		})
 	}
 	made := false
@@ -360,7 +362,8 @@ func TestT16WhatTheDriverMustKnow(t *testing.T) {
 				b.core.cl.admit(0, info(id))
 				b.core.cat.putStore(info(id))
 			}
-			if b.core.setLeave(3, &locuspb.Leave{StoreId: 3, Left: c.exists}); c.exists {
+			b.core.setLeave(3, &locuspb.Leave{StoreId: 3, Left: c.exists})
+			if c.exists {
 				b.core.cat.putSpace(&locuspb.Keyspace{Id: 3, Name: "k"})
 			}
 			b.Remember(c.known)

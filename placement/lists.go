@@ -92,7 +92,8 @@ func (c *cluster) relist(r *rangeState, next listing) (changed bool) {
 		if slices.Contains(next.in, key) {
 			continue
 		}
-		if ordered.AsMap(&l.tree).Delete(r.id); l.len() == 0 {
+		ordered.AsMap(&l.tree).Delete(r.id)
+		if l.len() == 0 {
 			delete(c.lists[key.kind], key.of)
 		}
 	}

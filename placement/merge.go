@@ -45,7 +45,9 @@ func (p *planner) pairNeighbours() {
 			p.deferred = append(p.deferred, c)
 			continue
 		}
-		c.left.paired, c.right.paired, c.right.mergesInto = true, true, c.left
+		c.left.paired = true
+		c.right.paired = true
+		c.right.mergesInto = c.left
 		p.pairs = append(p.pairs, c)
 		for i := range c.right.voters { // a founder may have to go, so the leaseholder decides whether its history is needed
 			m := &c.right.voters[i]
@@ -122,7 +124,9 @@ func (p *planner) mergeRanges() {
 			p.emit(l, mergeWith(r), reason)
 			r.free = false
 			if e := r.explanation; e != nil {
-				e.Next, e.Waits, e.Queued = fmt.Sprintf(mergeIntoStep, l.Desc.ID), "", false
+				e.Next = fmt.Sprintf(mergeIntoStep, l.Desc.ID)
+				e.Waits = ""
+				e.Queued = false
 			}
 		}
 	}

@@ -90,7 +90,9 @@ func TestL28LargeMergesNeedManyRanges(t *testing.T) {
 			all, start = append(all, r), end
 		}
 		b.beat(1, 1, all...)
-		b.core.cat.byID[1].Merge, b.core.cat.version.at, b.core.o.Limits.LargeRangeBytes = uint32(api.MergeOn), c.at, c.large
+		b.core.cat.byID[1].Merge = uint32(api.MergeOn)
+		b.core.cat.version.at = c.at
+		b.core.o.Limits.LargeRangeBytes = c.large
 		require.Len(t, Plan(b.core.view(0), b.core.o.Limits), c.merges, name)
 	}
 }
@@ -98,7 +100,9 @@ func TestL28LargeMergesNeedManyRanges(t *testing.T) {
 func TestM12NoMergeWhileALargeRangeIsCopied(t *testing.T) {
 	v := ledByTheFirst(StoreView{ID: 1}, StoreView{ID: 2}, StoreView{ID: 3})
 	v.Settled = false
-	v.Ranges[0].Cold, v.Ranges[1].Cold, v.Ranges[0].Right.Range = true, true, v.Ranges[1].Desc.ID
+	v.Ranges[0].Cold = true
+	v.Ranges[1].Cold = true
+	v.Ranges[0].Right.Range = v.Ranges[1].Desc.ID
 	copied := &v.Ranges[2]
 	copied.Progress[2].Match, copied.Bytes = 0, rangesize.Small
 	require.Len(t, Plan(v, Limits{}), 1)

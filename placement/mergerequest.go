@@ -79,7 +79,9 @@ func (d *core) requestMerge(req *locuspb.MergeRangeRequest) (*locuspb.MergeRange
 	if now >= left.merge.requestedUntil {
 		d.askForHeartbeats()
 	}
-	left.merge.requested, left.merge.requestedUntil, d.replan = right.id, now+mergeRequestLife, true
+	left.merge.requested = right.id
+	left.merge.requestedUntil = now + mergeRequestLife
+	d.replan = true
 	d.cl.touch(left)
 	e := Explain(d.view(now, left), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == left.id })[0]
 	return &locuspb.MergeRangeResponse{Right: right.wire, Waits: e.Waits}, nil

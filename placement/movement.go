@@ -47,7 +47,8 @@ func exampleSteps(steps []*locuspb.RangeStep) (out []*locuspb.RangeStep) {
 	})
 	seen := map[string]int{}
 	for _, step := range steps {
-		if seen[step.Waits]++; seen[step.Waits] <= stepsPerReason && len(seen) <= maxReasons {
+		seen[step.Waits]++
+		if seen[step.Waits] <= stepsPerReason && len(seen) <= maxReasons {
 			out = append(out, step)
 		}
 	}

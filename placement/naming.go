@@ -59,7 +59,8 @@ func (d *core) prepareFree(name string) (m []*locuspb.Mutation, commit func()) {
 	var outdated []string
 	checked := 0
 	for other, at := range d.cat.freed {
-		if checked++; checked > mostChecked {
+		checked++
+		if checked > mostChecked {
 			break
 		}
 		if other != name && at.Add(freedFor) < now {

@@ -60,7 +60,9 @@ func (d *core) nodeStatus(now time.Duration, id ids.StoreID) (*locuspb.NodeStatu
 func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse) {
 	id, p := ids.StoreID(s.Node.StoreId), d.census.judge
 	kept, atRisk := d.cl.listOf(listKeptLease, id), d.cl.listOf(listAtRisk, id)
-	s.Leases, s.KeptLeases, s.UnsafeRanges = uint64(d.cl.listOf(listLeases, id).len()), uint64(kept.len()), uint64(atRisk.len())
+	s.Leases = uint64(d.cl.listOf(listLeases, id).len())
+	s.KeptLeases = uint64(kept.len())
+	s.UnsafeRanges = uint64(atRisk.len())
 	for _, r := range kept.from(0, d.batch) {
 		if now < r.former.until {
 			s.KeptLeases--
@@ -108,7 +110,9 @@ func (r *rangeState) formerView(now time.Duration, v *RangeView) *RangeView {
 		return nil
 	}
 	former := *v
-	former.Leader, former.Applied, former.Progress = r.former.leader, r.former.applied, r.former.progress
+	former.Leader = r.former.leader
+	former.Applied = r.former.applied
+	former.Progress = r.former.progress
 	return &former
 }
 

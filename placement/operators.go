@@ -68,7 +68,9 @@ func (d *core) finishOperators(now time.Duration) {
 			continue
 		}
 		if err == nil {
-			r.failures, r.backoffUntil, r.refused = 0, 0, ""
+			r.failures = 0
+			r.backoffUntil = 0
+			r.refused = ""
 		}
 		r.op = nil
 		delete(d.running, id)
@@ -131,7 +133,8 @@ func (d *core) keepReplicas(now time.Duration, r *rangeState, op *locuspb.Operat
 		if op.Repair || !ok {
 			continue
 		}
-		if r.keptBecause = retry.Reason; op.GetAddLearner() != nil {
+		r.keptBecause = retry.Reason
+		if op.GetAddLearner() != nil {
 			r.backoffUntil = 0 // the range's other steps need not wait
 		}
 		// A new leader also refuses until its followers have reported their history, which takes a Raft heartbeat. So the
@@ -306,7 +309,9 @@ func (d *core) advance(now time.Duration) {
 		}
 		return
 	}
-	d.planned, d.plannedFor, d.replan = now, d.cl.version, false
+	d.planned = now
+	d.plannedFor = d.cl.version
+	d.replan = false
 	d.plan(now)
 }
 

@@ -34,7 +34,8 @@ type changeLog[ID comparable] struct {
 }
 
 func (l *changeLog[ID]) note(id ID) {
-	if l.forget(id); l.numbers == nil {
+	l.forget(id)
+	if l.numbers == nil {
 		l.numbers = map[ID]uint64{}
 	}
 	l.last++
@@ -100,12 +101,14 @@ func (d *core) addPage(resp *locuspb.HeartbeatResponse, at *locuspb.MapPosition)
 func (c *catalog) forget(id ids.KeyspaceID) {
 	const leastForgotten = 1024
 	delete(c.dropped, id)
-	if c.log.note(id); len(c.log.numbers) < 2*(len(c.byID)+len(c.dropped))+leastForgotten {
+	c.log.note(id)
+	if len(c.log.numbers) < 2*(len(c.byID)+len(c.dropped))+leastForgotten {
 		return
 	}
 	c.logBegins = c.log.last
 	for _, id := range ordered.AsMap(&c.log.entries).Values() {
-		if c.log.forget(id); c.byID[id] != nil || c.dropped[id] != nil {
+		c.log.forget(id)
+		if c.byID[id] != nil || c.dropped[id] != nil {
 			c.log.note(id)
 		}
 	}

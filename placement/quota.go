@@ -73,7 +73,8 @@ func (d *core) judgeQuotas() {
 	var crossed []*locuspb.Keyspace
 	judged := 0
 	for id := range q.due {
-		if judged++; judged > quotasPerTick {
+		judged++
+		if judged > quotasPerTick {
 			break
 		}
 		delete(q.due, id)
@@ -130,7 +131,8 @@ func (d *core) recordCrossed(crossed []*locuspb.Keyspace) {
 
 func (d *core) quotaUsage(ks *locuspb.Keyspace) share.Usage {
 	u := share.Usage{Name: "bytes in the quota", Object: ks.Name, Max: int64(ks.QuotaBytes)}
-	if u.Used = int64(d.cl.keyspaceBytes(ids.KeyspaceID(ks.Id))); ks.OverQuota {
+	u.Used = int64(d.cl.keyspaceBytes(ids.KeyspaceID(ks.Id)))
+	if ks.OverQuota {
 		u.Used = max(u.Used, u.Max) // some of its ranges may not have been reported
 	}
 	return u

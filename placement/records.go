@@ -250,13 +250,16 @@ func (c *catalog) putStore(info *locuspb.NodeInfo) {
 func (c *catalog) putSpace(ks *locuspb.Keyspace) {
 	id := ids.KeyspaceID(ks.Id)
 	c.recount(c.byID[id], ks)
-	c.spaces[ks.Name], c.byID[id], c.changed = ks, ks, append(c.changed, id)
+	c.spaces[ks.Name] = ks
+	c.byID[id] = ks
+	c.changed = append(c.changed, id)
 	ordered.AsMap(&c.live).Set(id, struct{}{})
 	c.log.note(id)
 	if IsOwn(ks.Name) {
 		c.own[id] = true
 	}
-	if delete(c.unfinished, id); ks.Creating || ks.NamedAt == NamePending {
+	delete(c.unfinished, id)
+	if ks.Creating || ks.NamedAt == NamePending {
 		c.unfinished[id] = ks
 	}
 }

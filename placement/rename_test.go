@@ -349,7 +349,8 @@ func TestRenameUnderLoss(t *testing.T) {
 			if w.rng.IntN(2) == 0 {
 				w.depose()
 			}
-			if id := ids.StoreID(1 + w.rng.IntN(3)); i == 1 {
+			id := ids.StoreID(1 + w.rng.IntN(3))
+			if i == 1 {
 				w.kill(id)
 				w.run(time.Duration(w.rng.IntN(8000)) * time.Millisecond)
 				w.revive(id)

@@ -369,7 +369,9 @@ func (p *planner) moveLeader(r *plannedRange, l member) {
 // replace plans a joint change if it is safe, which means a quorum of caught-up voters before and after it. (Entries in the
 // joint configuration need both quorums to commit.) A damaged voter counts before, as its log is sound, but not after.
 func (p *planner) replace(r *plannedRange, promote, remove []member, reason string) {
-	before, readyAfter, after := 0, len(promote), len(promote)
+	before := 0
+	readyAfter := len(promote)
+	after := len(promote)
 	var missed *member
 	for i, m := range r.voters {
 		if m.votes {
@@ -379,7 +381,8 @@ func (p *planner) replace(r *plannedRange, promote, remove []member, reason stri
 			missed = &r.voters[i]
 		}
 		if !slices.ContainsFunc(remove, func(o member) bool { return o.ID == m.ID }) {
-			if after++; m.ready {
+			after++
+			if m.ready {
 				readyAfter++
 			}
 		}

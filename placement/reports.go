@@ -27,7 +27,10 @@ func (n *node) follows(req *locuspb.HeartbeatRequest) bool {
 // takeReplicas applies what a heartbeat says of replicas.
 func (c *cluster) takeReplicas(now time.Duration, n *node, req *locuspb.HeartbeatRequest) {
 	released := req.Released
-	if n.clock, n.base, n.reported = req.Clock, req.Base, !req.More; req.Base == 0 || req.First {
+	n.clock = req.Clock
+	n.base = req.Base
+	n.reported = !req.More
+	if req.Base == 0 || req.First {
 		released = nil
 		for _, id := range slices.Sorted(maps.Keys(n.leading)) {
 			released = append(released, uint64(id))
@@ -61,7 +64,8 @@ func (c *cluster) claim(now time.Duration, n *node, m *locuspb.RangeReport) {
 	var former *node
 	var settled *topology.Descriptor
 	if r := c.ranges[ids.RangeID(m.GetDescriptor_().GetRangeId())]; r != nil {
-		if former = c.nodes[r.leader]; r.settled {
+		former = c.nodes[r.leader]
+		if r.settled {
 			settled = r.desc
 		}
 	}

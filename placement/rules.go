@@ -46,13 +46,15 @@ func (p *planner) findZones() {
 			z, index[s.place()] = len(p.zones), len(p.zones)
 			p.zones = append(p.zones, newZone(s.place(), used))
 		}
-		if s.zone = z; s.stays() {
+		s.zone = z
+		if s.stays() {
 			p.zones[z].stores, p.zones[z].open = append(p.zones[z].stores, i), append(p.zones[z].open, i)
 		}
 		if s.State == Dead || s.Leaving {
 			continue
 		}
-		if regions[s.Region] = true; p.zones[z].lacks != "" {
+		regions[s.Region] = true
+		if p.zones[z].lacks != "" {
 			p.unzoned = i
 		}
 	}
@@ -166,7 +168,9 @@ func (p *planner) bestHost(r *plannedRange, without int, margin uint64) (best, b
 			continue
 		}
 		if busy == none || s.compare(least) < 0 {
-			least, best, busy = s, none, p.zones[z].stores[i]
+			least = s
+			best = none
+			busy = p.zones[z].stores[i]
 		}
 		if at := p.hostIn(r, &p.zones[z], margin); at != none && (best == none || p.betterHost(r, at, best)) {
 			best = at

@@ -60,6 +60,7 @@ func (d *core) recordSlow(n *node, reason string) {
 // withVerdict returns a copy of a node's description that has a verdict instead of the measurements.
 func withVerdict(info *locuspb.NodeInfo, reason string) *locuspb.NodeInfo {
 	info = proto.CloneOf(info)
-	info.Slow, info.Speed = reason, nil
+	info.Slow = reason
+	info.Speed = nil
 	return info
 }

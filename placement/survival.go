@@ -29,7 +29,8 @@ func failureDomains(stores []StoreView) (out []failureDomain) {
 	for _, s := range stores {
 		for _, place := range []locality.Place{s.place(), {Region: s.Region}} {
 			if !seen[place] {
-				seen[place], out = true, append(out, failureDomain{Place: place})
+				seen[place] = true
+				out = append(out, failureDomain{Place: place})
 			}
 		}
 	}
@@ -71,12 +72,16 @@ func (d *core) worstLoss(ofZone bool) *locuspb.DomainLoss {
 	loss := &locuspb.DomainLoss{}
 	var exposed, confined *rangeList
 	for i, f := range d.census.domains {
-		e, c := d.cl.lists[listExposed][int64(i)], d.cl.lists[listConfined][int64(i)]
+		e := d.cl.lists[listExposed][int64(i)]
+		c := d.cl.lists[listConfined][int64(i)]
 		if f.isZone() == ofZone && cmp.Or(e.len()-exposed.len(), c.len()-confined.len()) > 0 {
-			loss.Name, exposed, confined = f.String(), e, c
+			loss.Name = f.String()
+			exposed = e
+			confined = c
 		}
 	}
-	loss.Ranges, loss.Confined = uint64(exposed.len()+confined.len()), uint64(confined.len())
+	loss.Ranges = uint64(exposed.len() + confined.len())
+	loss.Confined = uint64(confined.len())
 	for _, r := range append(exposed.from(0, d.batch), confined.from(0, d.batch)...) {
 		if name := d.keyspaceName(r); len(loss.Keyspaces) < exampleKeyspaces && !slices.Contains(loss.Keyspaces, name) {
 			loss.Keyspaces = append(loss.Keyspaces, name)
@@ -98,7 +103,8 @@ func (d *core) keyspaceName(r *rangeState) string {
 
 // listStrict adds the lists of a range whose rules are strict.
 func (d *core) listStrict(l *listing, r *plannedRange, keyspace int64) {
-	hosts, outside := 0, false
+	hosts := 0
+	outside := false
 	for _, s := range d.census.stores {
 		switch _, has := r.Desc.On(s.ID); {
 		case s.State == Dead:
@@ -114,7 +120,8 @@ func (d *core) listStrict(l *listing, r *plannedRange, keyspace int64) {
 
 // strictKeyspaces describes the first few keyspaces whose strict rules are not satisfied.
 func (d *core) strictKeyspaces() []*locuspb.StrictKeyspace {
-	stranded, outside := d.cl.lists[listStranded], d.cl.lists[listOutside]
+	stranded := d.cl.lists[listStranded]
+	outside := d.cl.lists[listOutside]
 	either := maps.Clone(stranded)
 	maps.Copy(either, outside)
 	urgentFirst := func(a, b int64) int { return cmp.Or(stranded[b].len()-stranded[a].len(), cmp.Compare(a, b)) }

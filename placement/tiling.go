@@ -105,12 +105,15 @@ func (c *cluster) place(r *rangeState) bool {
 		covered = append(covered, old)
 	}
 	for _, old := range covered {
-		if c.removeTile(old); old.source == reported {
+		c.removeTile(old)
+		if old.source == reported {
 			c.outdated[old.id] = old
 		}
 	}
 	c.addTile(r)
-	span, first, last := r.desc.Span, covered[0].desc.Span, covered[len(covered)-1].desc.Span
+	span := r.desc.Span
+	first := covered[0].desc.Span
+	last := covered[len(covered)-1].desc.Span
 	if !equalKey(first.Start, span.Start) {
 		c.addGap(keys.Span{Start: first.Start, End: span.Start})
 	}
@@ -145,7 +148,8 @@ func (c *cluster) addGap(span keys.Span) {
 func (c *cluster) addTile(r *rangeState) {
 	ordered.AsSet(c.tiles.tree).Set(tile{r.desc.Span.Start, r})
 	delete(c.outdated, r.id)
-	if r.placed = true; r.source != reported {
+	r.placed = true
+	if r.source != reported {
 		c.tiles.holes++
 	}
 	if r.source == remembered {
@@ -157,7 +161,8 @@ func (c *cluster) addTile(r *rangeState) {
 func (c *cluster) removeTile(r *rangeState) {
 	ordered.AsSet(c.tiles.tree).Delete(tile{start: r.desc.Span.Start})
 	delete(c.remembered, r.id)
-	if r.placed = false; r.source != reported {
+	r.placed = false
+	if r.source != reported {
 		c.tiles.holes--
 	}
 	c.unlist(r)

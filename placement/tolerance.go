@@ -16,7 +16,8 @@ func spareVoters(d *topology.Descriptor, up func(topology.Replica) bool) int {
 		voters, alive := 0, 0
 		for _, r := range d.Replicas {
 			if r.Role == topology.Voter || r.Role == side {
-				if voters++; up(r) {
+				voters++
+				if up(r) {
 					alive++
 				}
 			}
@@ -28,7 +29,9 @@ func spareVoters(d *topology.Descriptor, up func(topology.Replica) bool) int {
 
 // faultTolerance is that of the weakest range in use.
 func (d *core) faultTolerance() *locuspb.FaultTolerance {
-	t, least, system := &locuspb.FaultTolerance{}, len(d.cl.nodes), 0
+	t := &locuspb.FaultTolerance{}
+	least := len(d.cl.nodes)
+	system := 0
 	for spare, l := range d.cl.lists[listSpare] {
 		if spare < 0 {
 			t.WithoutMajority += uint64(l.len())

@@ -158,7 +158,9 @@ func TestUpgradeToVersion3(t *testing.T) {
 		b := &versionBench{bench: newBench(t, newTable())}
 		b.core.o.Self.Ready = from
 		b.Start()
-		earlier, later, ready := program{supports: 2, ready: from}, program{supports: 3, ready: from}, program{supports: 3, ready: 3}
+		earlier := program{supports: 2, ready: from}
+		later := program{supports: 3, ready: from}
+		ready := program{supports: 3, ready: 3}
 		b.joined(2, earlier)
 		report := func(one, two program) {
 			t.Helper()

@@ -270,7 +270,8 @@ func (w *world) revive(id ids.StoreID) {
 				r.oldest[rep.ID] = never
 			}
 			w.after(time.Duration(w.rng.IntN(5000))*time.Millisecond, func() {
-				if r.filled[rep.ID] = true; snapshot {
+				r.filled[rep.ID] = true
+				if snapshot {
 					r.oldest[rep.ID] = w.now
 				}
 			})
@@ -307,7 +308,10 @@ func (w *world) followLease() {
 func (w *world) newDriver(home ids.StoreID) *Driver {
 	o := w.options
 	w.epochs = map[ids.RangeID]topology.Epoch{}
-	o.ClusterID, o.Self, o.Records, o.Eraser = simCluster, w.stores[home].info, &driverRecords{world: w}, w
+	o.ClusterID = simCluster
+	o.Self = w.stores[home].info
+	o.Records = &driverRecords{world: w}
+	o.Eraser = w
 	o.Now = Awake(func() time.Duration { return w.now }, time.Second)
 	var self *Driver
 	o.OnOperator = func(op *locuspb.Operator) { w.checkOperator(self, op) }
@@ -359,7 +363,8 @@ func (w *world) heartbeat(id ids.StoreID) {
 	}
 	whole := &locuspb.HeartbeatRequest{Clock: req.Clock, Leading: req.Leading, Holding: req.Holding}
 	req.Refused, s.refused = s.refused, nil
-	if s.shorten(req); req.Base == 0 {
+	s.shorten(req)
+	if req.Base == 0 {
 		req.Silences = s.silences
 	}
 	copies := 1
@@ -438,10 +443,13 @@ func (s *simStore) shorten(req *locuspb.HeartbeatRequest) {
 
 // answered notes which report the driver has confirmed. Answers may arrive late, twice and out of order.
 func (s *simStore) answered(whole *locuspb.HeartbeatRequest, taken uint64) {
-	if s.base = 0; taken != whole.Clock {
+	s.base = 0
+	if taken != whole.Clock {
 		return
 	}
-	s.base, s.held, s.reports = taken, whole.Holding, make(map[uint64]*locuspb.RangeReport)
+	s.base = taken
+	s.held = whole.Holding
+	s.reports = make(map[uint64]*locuspb.RangeReport)
 	for _, m := range whole.Leading {
 		s.reports[m.Descriptor_.RangeId] = m
 	}
@@ -484,7 +492,8 @@ func (w *world) answer(id ids.StoreID, whole *locuspb.HeartbeatRequest, resp *lo
 		s.describe(func(info *locuspb.NodeInfo) { info.Ready = uint32(v) })
 	}
 	if resp.MapVersion >= s.version { // else it is from a driver that was replaced
-		if s.version = resp.MapVersion; len(resp.Keyspaces) > 0 {
+		s.version = resp.MapVersion
+		if len(resp.Keyspaces) > 0 {
 			s.keyspaces = resp.Keyspaces
 		}
 	}
@@ -638,7 +647,9 @@ func (w *world) execSplit(r *simRange, step *locuspb.SplitAt) {
 	left := r.desc.Clone()
 	left.Epoch.Bounds++
 	right := left.Clone()
-	right.ID, right.Span.Start, left.Span.End = id, bytes.Clone(step.Key), bytes.Clone(step.Key)
+	right.ID = id
+	right.Span.Start = bytes.Clone(step.Key)
+	left.Span.End = bytes.Clone(step.Key)
 	right.Epoch.Conf, right.NextReplica = firstConf, ids.ReplicaID(len(right.Replicas)+1)
 	r.desc = left
 	child := &simRange{

@@ -151,7 +151,8 @@ func TestNoWakeUpIsLost(t *testing.T) {
 				held, claims := claim(t, q), 0
 				job, err := q.Wait(t.Context(), func(ctx context.Context) (*Job, time.Duration, error) {
 					job, wait, err := q.ClaimOnce(ctx)
-					if claims++; claims == 1 {
+					claims++
+					if claims == 1 {
 						require.Nil(t, job)
 						event(t, q, held)
 					}
@@ -375,7 +376,9 @@ func TestEnqueueWithAnIdempotencyKey(t *testing.T) {
 // A full keyspace keeps only short outcomes. The repetition of a claim asked for a longer one until its context ended.
 func TestAClaimIsRepeatedInAFullKeyspace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, q, quota := t.Context(), open(t, Options{VisibilityTimeout: time.Hour}), uint64(1)
+		ctx := t.Context()
+		q := open(t, Options{VisibilityTimeout: time.Hour})
+		quota := uint64(1)
 		payload := strings.Repeat("x", 8<<10)
 		enqueue(t, q, payload)
 		require.NoError(t, q.DB().AlterKeyspace(ctx, "queues", client.KeyspaceChange{Quota: &quota}))

@@ -74,7 +74,8 @@ func (w *waiters) wait(ctx context.Context, claim func(context.Context) (*Job, t
 				continue
 			}
 			ended := w.watch
-			if w.watch = nil; !ended.lostItsPlace() {
+			w.watch = nil
+			if !ended.lostItsPlace() {
 				return nil, ended.err
 			}
 		}
@@ -141,7 +142,8 @@ func (w *watch) run(ctx context.Context, ks *client.Keyspace, span client.Span) 
 			case w.wake <- struct{}{}:
 				unheard = 0
 			default:
-				if unheard++; unheard == maxUnheard {
+				unheard++
+				if unheard == maxUnheard {
 					return nil
 				}
 			}

@@ -354,7 +354,9 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 		assertWrites(r.apply.desc, be)
 	}
 	a.s.clock.Advance(be.TS)
-	st.Count, st.TS, st.Closed = st.Count+1, be.TS, be.Closed
+	st.Count = st.Count + 1
+	st.TS = be.TS
+	st.Closed = be.Closed
 	ops := make([]engine.Op, 0, len(be.Local)+len(be.Data)+len(be.Records)+4)
 	for i := range be.Local {
 		w := &be.Local[i]
@@ -381,7 +383,9 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 		ops = append(ops, op)
 	}
 	if sweep := be.Sweep; sweep != nil {
-		st.Expiries, st.Swept, st.Bytes = sweep.Left, true, before.Bytes-min(before.Bytes, sweep.Bytes)
+		st.Expiries = sweep.Left
+		st.Swept = true
+		st.Bytes = before.Bytes - min(before.Bytes, sweep.Bytes)
 		o.deletedBytes = sweep.Bytes
 		a.s.dueQueues.sweeper.deleted.Add(uint64(o.deletes))
 	} else if o.deletes > 0 {

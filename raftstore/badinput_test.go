@@ -77,7 +77,9 @@ func TestBadRequests(t *testing.T) {
 			w.DeleteSpan, w.Span = true, api.SpanToProto(keys.Span{Start: key("a"), End: key("z")})
 		}), is[*api.InvalidArgumentError]},
 		{"delete of an empty span", write(func(w *locuspb.WriteRequest) {
-			w.DeleteSpan, w.Limit, w.Span = true, 1, api.SpanToProto(keys.Span{Start: key("z"), End: key("a")})
+			w.DeleteSpan = true
+			w.Limit = 1
+			w.Span = api.SpanToProto(keys.Span{Start: key("z"), End: key("a")})
 		}), is[*api.InvalidArgumentError]},
 		{"delete of no span", write(func(w *locuspb.WriteRequest) { w.DeleteSpan, w.Limit = true, 1 }), is[*api.EpochMismatchError]},
 		{"unknown function", call("nothing", "x", ""), is[*api.FunctionNotFoundError]},
@@ -285,7 +287,9 @@ func TestBadRaftMessages(t *testing.T) {
 		back.ToStore, back.FromStore = uint64(lead.id), uint64(follower.id)
 		if m, err := decodeMessage(e.Message); err == nil && e.ToReplica == uint64(self) && e.FromReplica == uint64(from) {
 			m.To, m.From = m.From, m.To
-			back.ToReplica, back.FromReplica, back.Message = m.GetTo(), m.GetFrom(), storefmt.MustMarshal(m)
+			back.ToReplica = m.GetTo()
+			back.FromReplica = m.GetFrom()
+			back.Message = storefmt.MustMarshal(m)
 			lead.HandleRaft(follower.id, []*locuspb.RaftEnvelope{back})
 		}
 		c.settle()

@@ -102,7 +102,9 @@ func (s *Store) scheduleDigest() {
 		return
 	}
 	d := q.mu.ready[0]
-	q.mu.ready[0], q.mu.ready, q.mu.busy = nil, q.mu.ready[1:], true
+	q.mu.ready[0] = nil
+	q.mu.ready = q.mu.ready[1:]
+	q.mu.busy = true
 	s.exec.Go(QueueDisk, func() { s.stepDigest(d) })
 }
 

@@ -255,7 +255,9 @@ func listedRecord(position, value []byte) *locuspb.DigestRecord {
 	case storefmt.PrefixData:
 		rec.Kind, rec.Key = locuspb.DigestRecord_DATA, rec.Position[1:]
 		if v, err := engine.ParseValue(value); err == nil {
-			value, rec.Timestamp, rec.Expires = v.Data, uint64(v.Timestamp), uint64(v.Expires)
+			value = v.Data
+			rec.Timestamp = uint64(v.Timestamp)
+			rec.Expires = uint64(v.Expires)
 		}
 	case storefmt.PrefixRecord:
 		rec.Kind = locuspb.DigestRecord_KEY_RECORD

@@ -79,7 +79,8 @@ func (b *batch) command(c *command) {
 	if b.failed != nil {
 		return
 	}
-	if b.current = c; c.writer != nil {
+	b.current = c
+	if c.writer != nil {
 		c.writer.Resume()
 	}
 	if c.closeTo != 0 || c.closeNow {
@@ -168,7 +169,9 @@ func (b *batch) command(c *command) {
 	}
 	if c.task != nil && b.failed == nil {
 		err = b.jobs().endTask(c.task, resp.GetCall().GetResult(), jobeval.Effects{Writes: writes, Sent: b.sent}, err)
-		resp, writes, b.sent = &locuspb.Response{}, nil, nil
+		resp = &locuspb.Response{}
+		writes = nil
+		b.sent = nil
 	}
 	switch {
 	case b.failed != nil:

@@ -84,7 +84,9 @@ func TestA9Retries(t *testing.T) {
 	b := newBank(t, func(o *Options) { o.Disks = full })
 	applied, refused := b.transaction("a=1"), b.transaction("a=2")
 	b.must(b.at("a", applied).err())
-	applied.Session.Retry, refused.Session.Retry, full[testRange] = true, true, true
+	applied.Session.Retry = true
+	refused.Session.Retry = true
+	full[testRange] = true
 	b.must(b.at("a", applied).err())
 	require.ErrorAs(t, b.at("a", refused).err(), new(*api.DiskFullError))
 	clear(full)

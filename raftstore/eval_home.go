@@ -95,7 +95,8 @@ func (b *batch) runAtHome(call *homeCall) (*locuspb.Response, []entry.DataWrite,
 		err = stopped // whatever the procedure has made of it
 	}
 	call.shares = h.shares
-	if call.decided = err != ErrLocked && err != ErrLeftHome; err != nil {
+	call.decided = err != ErrLocked && err != ErrLeftHome
+	if err != nil {
 		return nil, nil, err
 	}
 	b.sent = h.sent

@@ -35,7 +35,9 @@ func appending(to ...string) procedureFunc {
 
 // atHome sends the call with a number to a home, and settles. Number 1 is the call of runOf.
 func (b *bank) atHome(number uint64, home string, f procedureFunc) *pending {
-	n, id, p := b.leaseholder(b.rangeOf(home)), b.rangeOf(home), &pending{}
+	n := b.leaseholder(b.rangeOf(home))
+	id := b.rangeOf(home)
+	p := &pending{}
 	req := b.sessions.with(number, &locuspb.Request{Op: &locuspb.Request_Procedure{Procedure: &locuspb.CallRequest{Key: key(home)}}})
 	info, _ := n.Range(id)
 	req.RangeId, req.BoundsEpoch = uint64(id), info.Descriptor.Epoch.Bounds

@@ -143,7 +143,8 @@ func (r *Replica) noteRecords(e *entry.Batch) {
 		if !keyrecord.IsSaved(w.Key) {
 			continue
 		}
-		if r.apply.lastRecord = e.TS; keyrecord.Kind(w.Key[0]) != keyrecord.Progress {
+		r.apply.lastRecord = e.TS
+		if keyrecord.Kind(w.Key[0]) != keyrecord.Progress {
 			r.apply.lastWrite = e.TS
 		}
 	}

@@ -135,7 +135,8 @@ func TestSnapshotsHaveKeyRecords(t *testing.T) {
 	c.setRecords(testRange, taskOf("d", "old"))
 	c.removeOn(testRange, 3)
 	for range 50 {
-		if c.tick(1); c.node(3).replica(testRange) == nil {
+		c.tick(1)
+		if c.node(3).replica(testRange) == nil {
 			break
 		}
 	}

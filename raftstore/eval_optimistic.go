@@ -187,7 +187,8 @@ func (t *snapshotTx) countRead(expires hlc.Timestamp) error {
 	if expires != 0 && (t.attempt.expiry == 0 || expires < t.attempt.expiry) {
 		t.attempt.expiry = expires
 	}
-	if t.reads++; t.reads > maxOptimisticReads {
+	t.reads++
+	if t.reads > maxOptimisticReads {
 		t.over = &api.LimitError{What: "records read by one optimistic call", Limit: maxOptimisticReads, Got: int64(t.reads)}
 	}
 	return t.over
@@ -357,7 +358,9 @@ func (t *snapshotTx) Rewrite(key, value []byte) error {
 	if _, own := t.view.overlay.Get(string(key)); own {
 		for _, before := range slices.Backward(t.attempt.writes) {
 			if bytes.Equal(before.Key, key) {
-				w.Expires, w.ttlMillis, w.fixed = before.Expires, before.ttlMillis, before.fixed
+				w.Expires = before.Expires
+				w.ttlMillis = before.ttlMillis
+				w.fixed = before.fixed
 				break
 			}
 		}

@@ -90,7 +90,9 @@ func (b *batch) answerKeyed(c *command) bool {
 
 // keepOutcome stores the response to a command under its idempotency key, if it is final.
 func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote bool) {
-	k, s, key := req.Idempotency, b.q.r.store, message.RoutingKey(req)
+	k := req.Idempotency
+	s := b.q.r.store
+	key := message.RoutingKey(req)
 	if !wrote && k.OnlyWrites || resp.Error != nil && !isFinalRefusal(req, resp.Error) {
 		return
 	}
@@ -144,7 +146,8 @@ func (b *batch) roomForVerdict(req *locuspb.Request) error {
 // isFinalRefusal reports whether an error is the verdict of a condition or a function. The rejection of a transaction's
 // commit is not, because its client or its procedure may run it again (rules T14 and T25).
 func isFinalRefusal(req *locuspb.Request, e *locuspb.Error) bool {
-	switch t := req.GetTransact(); api.Code(e.Code) {
+	t := req.GetTransact()
+	switch api.Code(e.Code) {
 	case api.CodeConditionFailed, api.CodeFunction, api.CodeFuelExhausted, api.CodeNotOneGroup:
 		return t == nil || t.Call != nil || t.Outcome.GetError() != nil
 	}

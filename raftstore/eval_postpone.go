@@ -136,7 +136,8 @@ func (b *batch) postpone(c *command) {
 	case c.wait == nil && n > 0 && (n >= limits.MaxQueuedCommands/2 || size+c.bytes > limits.MaxQueuedBytes/2):
 		c.fail(&api.OverloadedError{What: "a key of range " + b.q.r.id.String(), RetryAfter: retryAfter})
 	default:
-		if c.backlog = true; c.wait != nil {
+		c.backlog = true
+		if c.wait != nil {
 			c.wait.postponed = true
 		}
 		p.Push(c, b.stopped.wants.Writes)
@@ -172,7 +173,8 @@ func (q *sequencer) postponedDue() bool {
 func (q *sequencer) runPostponed(b *batch) (n int) {
 	p, now := &q.postponed, q.timer.Elapsed()
 	for ; !p.Empty() && !b.full() && n < q.r.store.opts.MaxEntryCommands; n++ {
-		if now = q.runOne(b, p.Head(), now); b.postponed {
+		now = q.runOne(b, p.Head(), now)
+		if b.postponed {
 			break
 		}
 		p.pop()

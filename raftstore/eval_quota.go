@@ -146,7 +146,9 @@ func (c *quotaRecounter) next() (r *Replica) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.waiting) > 0 {
-		r, c.waiting[0], c.waiting = c.waiting[0], nil, c.waiting[1:]
+		r = c.waiting[0]
+		c.waiting[0] = nil
+		c.waiting = c.waiting[1:]
 	}
 	return r
 }

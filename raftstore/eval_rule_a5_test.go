@@ -70,7 +70,9 @@ func TestA5TimestampNamesOneVersion(t *testing.T) {
 			k := first + ", then " + second
 			t.Run(k, func(t *testing.T) {
 				ps := c.sendTogether(call("set", k, "0"), request(first, k, "1"), request(second, k, "2"))
-				at, reported, last := ps[1].ts(), "1", "2"
+				at := ps[1].ts()
+				reported := "1"
+				last := "2"
 				switch first {
 				case "failed condition":
 					at, reported = want[*api.ConditionError](t, k, ps[1].err()).Timestamp, "0"

@@ -264,7 +264,8 @@ func (q *sequencer) step() {
 		}
 		defer func() { q.advanceReservations(q.r.store.opts.Monotonic()) }()
 	}
-	if q.resumeBlocked(); !ok {
+	q.resumeBlocked()
+	if !ok {
 		return
 	}
 	defer q.r.store.holds.Release(v.seq)
@@ -327,7 +328,9 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 		return nil, nil, false
 	}
 	if q.sessions == nil { // first evaluation as the leaseholder, or after a reset
-		q.base, q.lastTS, q.closed = s.applied.Count, max(s.applied.TS, s.applied.Closed), s.applied.Closed
+		q.base = s.applied.Count
+		q.lastTS = max(s.applied.TS, s.applied.Closed)
+		q.closed = s.applied.Closed
 		q.lastData = s.applied.TS
 	}
 	if s.applied.Count > q.base || s.applied.TS > q.lastTS {
@@ -562,7 +565,9 @@ func (q *sequencer) propose(b *batch) {
 	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers, postponed: q.postponed.served, bytes: b.bytes}
 	f.ceiling = q.r.store.ceilingOf(e, b.desc)
 	f.enter(timeline.Replication, f.proposed)
-	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
+	q.base = e.Base + 1
+	q.lastTS = e.TS
+	q.closed = e.Closed
 	if len(e.Data) > 0 {
 		q.lastData = e.TS
 		q.expiring.Load().Wrote(e.Data)
@@ -658,7 +663,8 @@ func (q *sequencer) onAccepted(term ids.Term, base uint64, committed time.Durati
 			f.applied, q.mu.ceiling.at = true, f.ceiling
 			q.r.store.metrics.committing.Observe(committed - f.proposed)
 			q.queue.Post(func() {
-				if q.leaving = append(q.leaving, f); !q.reserved.Empty() {
+				q.leaving = append(q.leaving, f)
+				if !q.reserved.Empty() {
 					q.schedule() // a get may be waiting for these writes, and the next step may have come first
 				}
 			})
@@ -755,7 +761,9 @@ func (q *sequencer) giveUp(err error) {
 	pending := q.mu.inflight
 	q.mu.inflight, q.mu.ceiling = nil, ceiling{} // the entries may still be committed
 	q.mu.Unlock()
-	q.overlay, q.sessions, q.leaving = &overlay.Overlay{}, nil, nil
+	q.overlay = &overlay.Overlay{}
+	q.sessions = nil
+	q.leaving = nil
 	if x := q.expiring.Swap(nil); x != nil {
 		x.Close()
 	}

@@ -66,7 +66,11 @@ func TestB2ASessionLastsAsLongAsItsLongestCommand(t *testing.T) {
 // Clients that put once with a deadline of 10 s and never close: the table has room for 1,900 of them per second. The
 // test uses a sixteenth of the default table.
 func TestB3AbandonedSessionsEndInTime(t *testing.T) {
-	const limit, perSecond, each = 2 << 20 / 16, 1900 / 16, 10
+	const (
+		limit     = 2 << 20 / 16
+		perSecond = 1900 / 16
+		each      = 10
+	)
 	c := newTestCluster(t, 1, func(o *Options) { o.MaxSessionBytes = limit })
 	n := c.node(1)
 	for i := 0; i < 40*perSecond; i += each {
@@ -272,7 +276,8 @@ func TestAReleaseCostsNothing(t *testing.T) {
 	s := c.clientSession(1, time.Minute)
 	c.ok(testRange, s.with(1, put("k", "v")))
 	for i := 0; !lead.replica(testRange).raft.quiesced; i++ {
-		if c.tick(1); i > 1000 {
+		c.tick(1)
+		if i > 1000 {
 			t.Fatal("the range does not quiesce")
 		}
 	}

@@ -99,10 +99,13 @@ func (v *view) scanOrdered(span keys.Span, reverse bool, f func(record) bool) er
 	step, direction := ov.Next, 1
 	if !reverse {
 		ovOK = ov.Seek(string(span.Start))
-	} else if step, direction = ov.Prev, -1; span.End != nil && ov.Seek(string(span.End)) {
-		ovOK = ov.Prev()
 	} else {
-		ovOK = ov.Last()
+		step, direction = ov.Prev, -1
+		if span.End != nil && ov.Seek(string(span.End)) {
+			ovOK = ov.Prev()
+		} else {
+			ovOK = ov.Last()
+		}
 	}
 	ovOK = ovOK && span.Contains([]byte(ov.Key()))
 	for it.Valid() || ovOK && it.Err() == nil {

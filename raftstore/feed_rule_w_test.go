@@ -39,7 +39,8 @@ func (n *testNode) sendChanges(id ids.RangeID, op *locuspb.ChangesRequest, f Fee
 	}
 	n.ReadChanges(req, f, func(r *locuspb.Response) {
 		p.resp = r
-		if p.calls++; p.calls > 1 {
+		p.calls++
+		if p.calls > 1 {
 			n.c.t.Errorf("a request was answered %d times: %v", p.calls, r)
 		}
 	})
@@ -292,7 +293,8 @@ func TestW5ATailBeginsDuringAPublication(t *testing.T) {
 		c.settle()
 		yields := 0
 		each = func() {
-			if yields++; yields == at+1 {
+			yields++
+			if yields == at+1 {
 				n.replica(testRange).openFeed()
 			}
 			if r := n.replica(testRange); r.mu.feed != nil {
@@ -383,7 +385,8 @@ func TestW7AHotKey(t *testing.T) {
 			op.MaxBytes = 2 * feed.ChangeOverhead
 			p := n.readChanges(testRange, op)
 			c.wantChanges(p, fmt.Sprintf("x=%02d x=%02d", i, i+1))
-			if from = p.ts(); !api.SpanFromProto(p.page().Span).Contains(key("x")) {
+			from = p.ts()
+			if !api.SpanFromProto(p.page().Span).Contains(key("x")) {
 				t.Fatalf("the page is %v", p.page())
 			}
 		}
@@ -405,10 +408,16 @@ func (e *versionCounter) Versions(span keys.Span, after, upTo ids.Seq, f func(en
 // *Breaks:* a backup that has fallen behind reads a busy key more slowly than it is written, and never catches up.
 func TestW7CatchingUpTakesLinearWork(t *testing.T) {
 	versions := new(versionCounter)
-	c := newTestCluster(t, 1, func(o *Options) { o.TailBytes, versions.Engine, o.Engine = 1, o.Engine, versions })
+	c := newTestCluster(t, 1, func(o *Options) {
+		o.TailBytes = 1
+		versions.Engine = o.Engine
+		o.Engine = versions
+	})
 	from := c.ok(testRange, put("~", "")).ts()
 	const writes = 1000
-	want, got, last := map[string][]string{}, map[string][]string{}, from
+	want := map[string][]string{}
+	got := map[string][]string{}
+	last := from
 	for i := range writes {
 		name := []string{"x", "x", "x", "y"}[i/50%4] // each key has pauses
 		if i%333 == 0 {

@@ -89,11 +89,13 @@ func (e *Eraser) beginLocked(from savedErasure) {
 	if e.run != nil && e.run.cancel != nil {
 		e.run.cancel()
 	}
-	if e.run = nil; from.Barrier == 0 {
+	e.run = nil
+	if from.Barrier == 0 {
 		return
 	}
 	e.run = &erasure{Eraser: e, savedErasure: from}
-	if e.run.next = e.run.begin; from.Seq != 0 {
+	e.run.next = e.run.begin
+	if from.Seq != 0 {
 		e.run.next = e.run.awaitDiscard
 	}
 }
@@ -169,7 +171,8 @@ func (e *Eraser) tick() {
 	var step func()
 	e.mu.Lock()
 	if x := e.run; x != nil && e.s.opts.Monotonic() >= x.notBefore && e.s.clock.Anchored() {
-		step, x.next = x.next, nil
+		step = x.next
+		x.next = nil
 	}
 	e.mu.Unlock()
 	if step != nil {
@@ -189,7 +192,11 @@ func (x *erasure) then(next func(), pause time.Duration) {
 }
 
 func (x *erasure) report(phase locuspb.StoreErasure_Phase, until hlc.Timestamp, obstacle string) {
-	x.update(func() { x.phase, x.until, x.obstacle = phase, until, obstacle })
+	x.update(func() {
+		x.phase = phase
+		x.until = until
+		x.obstacle = obstacle
+	})
 }
 
 func (x *erasure) newSurvey() *leftover.Survey {
@@ -242,7 +249,10 @@ func (x *erasure) surveyAt(seq ids.Seq, wiping bool) {
 	}
 	now := s.clock.Wall()
 	if found.Until == 0 && !wiping {
-		x.update(func() { x.Seq, x.Sampled = seq, now.Add(sampleSlack) })
+		x.update(func() {
+			x.Seq = seq
+			x.Sampled = now.Add(sampleSlack)
+		})
 		s.checkpoint(raftlog.Batch{}, func() { x.then(x.awaitDiscard, 0) })
 		return
 	}
@@ -261,7 +271,8 @@ func (x *erasure) obstacleIn(found *leftover.Survey, now hlc.Timestamp) string {
 	if len(ranges) < x.ranges {
 		x.shrunk = now
 	}
-	switch x.ranges = len(ranges); {
+	x.ranges = len(ranges)
+	switch {
 	case found.Backlog:
 		return `a restored job has yet to handle old changes: see "locus job list", and let it catch up or cancel it`
 	case len(ranges) > 0 && now.Sub(max(found.Until, x.shrunk)) > leftoversOverdue:
@@ -272,7 +283,8 @@ func (x *erasure) obstacleIn(found *leftover.Survey, now hlc.Timestamp) string {
 
 // hurry makes leaseholders write the entries that an idle range would put off, a few at a time. A survey follows after a pause.
 func (x *erasure) hurry(leading []*Replica, pause time.Duration) {
-	s, n := x.s, min(len(leading), x.s.opts.PacedReplicas)
+	s := x.s
+	n := min(len(leading), x.s.opts.PacedReplicas)
 	for _, r := range leading[:n] {
 		r.seq.queueStep(&command{share: sweepShare, act: x.tidy, done: func(*locuspb.Response) { s.dueQueues.sweeper.schedule(r) }})
 	}
@@ -288,7 +300,8 @@ func (x *erasure) tidy(b *batch) (*locuspb.Response, error) {
 	if !b.pruned {
 		b.pruneSessions(x.s.opts.MaxEntryCommands)
 	}
-	index, applied := b.q.expiring.Load(), b.q.r.snapshot().applied
+	index := b.q.expiring.Load()
+	applied := b.q.r.snapshot().applied
 	if left := index.State(); left.First <= x.Barrier {
 		index.Hurry()
 	} else if leftover.Behind(&applied, x.Barrier) {
@@ -308,7 +321,9 @@ func (x *erasure) awaitDiscard() {
 		x.rewriteEngine()
 		return
 	}
-	now, until, obstacle := s.clock.Wall(), x.Sampled.Add(s.affordedWindow()), ""
+	now := s.clock.Wall()
+	until := x.Sampled.Add(s.affordedWindow())
+	obstacle := ""
 	holds := func(t hlc.Timestamp) bool { return t != 0 && t < x.Sampled }
 	switch {
 	case now < until || holds(s.holds.OldestHeld(now)):
@@ -323,12 +338,15 @@ func (x *erasure) awaitDiscard() {
 
 // rewriteEngine takes the place of the reclaimer's next rewrite.
 func (x *erasure) rewriteEngine() {
-	s, c := x.s, &x.s.reclaim
+	s := x.s
+	c := &x.s.reclaim
 	if c.running {
 		x.then(x.rewriteEngine, 0)
 		return
 	}
-	c.running, c.due, c.began = true, 0, s.opts.Monotonic()
+	c.running = true
+	c.due = 0
+	c.began = s.opts.Monotonic()
 	dead, _ := c.Advance(s.holds.Discarded())
 	ctx, cancel := context.WithCancel(context.Background())
 	x.update(func() { x.cancel = cancel })
@@ -338,7 +356,12 @@ func (x *erasure) rewriteEngine() {
 		if s.stopped() {
 			return
 		}
-		err := s.engine.(engine.Eraser).Erase(ctx, x.Seq, func(left int64) { x.update(func() { x.bytesLeft, x.obstacle = left, "" }) })
+		err := s.engine.(engine.Eraser).Erase(ctx, x.Seq, func(left int64) {
+			x.update(func() {
+				x.bytesLeft = left
+				x.obstacle = ""
+			})
+		})
 		if errors.Is(err, engine.ErrEraseInterrupted) {
 			x.report(locuspb.StoreErasure_PHASE_REWRITING, 0, "its disk is too full to rewrite the files")
 			x.then(x.rewriteEngine, erasureRetry)
@@ -353,7 +376,8 @@ func (x *erasure) rewriteEngine() {
 // beginTruncation finds the log entries that were applied at the discard sequence. They are older than the retention window, so
 // only a follower that has been away for long needs a snapshot in their place.
 func (x *erasure) beginTruncation() {
-	s, old := x.s, make(map[ids.RangeID]ids.Index)
+	s := x.s
+	old := make(map[ids.RangeID]ids.Index)
 	seq := s.holds.AcquireOldest()
 	defer s.holds.Release(seq)
 	for _, id := range s.log.Groups() {
@@ -362,7 +386,8 @@ func (x *erasure) beginTruncation() {
 		if found {
 			applied, err = storefmt.DecodeApplied(value)
 		}
-		if old[id] = applied.Index; s.failRead(err) != nil {
+		old[id] = applied.Index
+		if s.failRead(err) != nil {
 			return
 		}
 	}
@@ -371,14 +396,18 @@ func (x *erasure) beginTruncation() {
 
 // truncate drops each group's entries up to an index, and then the log's segments. REQUIRES: the log writer's queue.
 func (x *erasure) truncate(old map[ids.RangeID]ids.Index) {
-	s, pending, obstacle, pause := x.s, false, "", time.Duration(0)
+	s := x.s
+	pending := false
+	obstacle := ""
+	pause := time.Duration(0)
 	for _, id := range s.log.Groups() {
 		if first, last := s.log.Bounds(id); first >= min(last, old[id]) {
 			continue
 		}
 		pending = true
 		if r := s.replica(id); r != nil && r.snapshot().damaged { // it cannot send a snapshot instead (rule O12)
-			obstacle, pause = fmt.Sprintf("its replica of range %s is damaged, and has to be replaced first", id), erasureRetry
+			obstacle = fmt.Sprintf("its replica of range %s is damaged, and has to be replaced first", id)
+			pause = erasureRetry
 		} else if r != nil {
 			r.post(raftInput{run: func() { r.truncate(old[id]) }})
 		}

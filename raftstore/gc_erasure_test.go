@@ -35,7 +35,8 @@ type erasingEngine struct {
 func (e *erasingEngine) SetDiscard(seq ids.Seq) { e.discard = seq }
 
 func (e *erasingEngine) Erase(_ context.Context, seq ids.Seq, _ func(int64)) error {
-	if e.erased = seq; seq > e.discard {
+	e.erased = seq
+	if seq > e.discard {
 		return fmt.Errorf("erasing up to %d, above the discard sequence %d", seq, e.discard)
 	}
 	return nil

@@ -219,7 +219,8 @@ func (t *sweepTask) deleteListed() {
 		for _, key := range t.index.Expired(t.s.clock.Wall(), sweepKeys, func(key []byte) bool { return isLocked(v.locks, key) }) {
 			value, _, _, err := t.s.engine.Get(storefmt.DataKey(key), v.seq)
 			c.read += len(value)
-			if c.add(key); err != nil || c.full(&t.s.opts) {
+			c.add(key)
+			if err != nil || c.full(&t.s.opts) {
 				return err
 			}
 		}
@@ -262,7 +263,8 @@ func (t *sweepTask) scan(v *readView, c *candidates) error {
 	defer it.Close()
 	now := t.s.clock.Wall()
 	for n := 0; it.Valid(); it.Next() {
-		if n++; n > sweepRecords || c.full(&t.s.opts) {
+		n++
+		if n > sweepRecords || c.full(&t.s.opts) {
 			t.rest.Start = bytes.Clone(it.Key())
 			return it.Err()
 		}
@@ -274,7 +276,8 @@ func (t *sweepTask) scan(v *readView, c *candidates) error {
 			return err
 		}
 		key := it.Key()[1:]
-		if c.read += len(value.Data); value.Expired(now) {
+		c.read += len(value.Data)
+		if value.Expired(now) {
 			c.add(bytes.Clone(key))
 		} else {
 			t.index.Found(key, len(key)+len(value.Data), value.Expires)
@@ -314,7 +317,8 @@ func (b *batch) sweep(candidates [][]byte) (deleted uint64) {
 // endScan is sweep for the last step of a scan. Its entry records the result even if it deletes nothing.
 func (b *batch) endScan(candidates [][]byte) {
 	index, deleted := b.q.expiring.Load(), b.sweep(candidates)
-	if index.EndScan(); deleted == 0 {
+	index.EndScan()
+	if deleted == 0 {
 		_ = b.jobs().AdvanceIdleJobs(nil) // they stay at rest (rule Y5); b.failed has any error
 	}
 	b.entry.Sweep = &entry.Sweep{Bytes: deleted, Left: index.State()}

@@ -67,7 +67,8 @@ func (t *outcomeScanner) step() {
 }
 
 func (t *outcomeScanner) next(err error) {
-	switch s := t.r.store; {
+	s := t.r.store
+	switch {
 	case err == nil && !t.rest.Empty():
 		s.exec.Go(QueueRead, t.step)
 	case t.soon > t.left/4:
@@ -94,15 +95,18 @@ func (t *outcomeScanner) read() (expired []dueRecord, _ error) {
 	defer it.Close()
 	var c candidates
 	for n, now := 0, s.clock.Wall(); it.Valid() && n < sweepRecords && !c.full(&s.opts); it.Next() {
-		if n++; it.Deleted() {
+		n++
+		if it.Deleted() {
 			continue
 		}
 		rec, err := keyrecord.Decode(it.Key()[1:], it.Value())
 		if err != nil {
 			return nil, s.failRead(err)
 		}
-		if c.read += rec.Stored; rec.Due > now {
-			if t.left++; rec.Due < now.Add(outcomeScanEvery) {
+		c.read += rec.Stored
+		if rec.Due > now {
+			t.left++
+			if rec.Due < now.Add(outcomeScanEvery) {
 				t.soon++
 			}
 			continue
@@ -110,7 +114,8 @@ func (t *outcomeScanner) read() (expired []dueRecord, _ error) {
 		c.add(rec.Key)
 		expired = append(expired, dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision})
 	}
-	if t.rest.Start = t.rest.End; it.Valid() {
+	t.rest.Start = t.rest.End
+	if it.Valid() {
 		t.rest.Start = bytes.Clone(it.Key())
 	}
 	return expired, s.failRead(it.Err())

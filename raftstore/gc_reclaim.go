@@ -83,7 +83,8 @@ func (s *Store) loadGarbage() error {
 func (s *Store) reclaimDue(discard ids.Seq) {
 	c := &s.reclaim
 	applied := s.metrics.bytes.Load()
-	if c.idle++; applied-c.applied > reclaimIdleBytes {
+	c.idle++
+	if applied-c.applied > reclaimIdleBytes {
 		c.idle = 0
 	}
 	c.applied = applied
@@ -97,8 +98,11 @@ func (s *Store) reclaimDue(discard ids.Seq) {
 	case s.worthReclaiming(dead):
 		// An idle store waits until the discard sequence has passed all deletions, to reclaim all of the space at once.
 		settled := c.idle >= reclaimIdleRounds && retained == 0
-		if c.due++; (settled || c.due >= reclaimBusyRounds) && s.opts.Monotonic() >= c.notBefore {
-			c.running, c.due, c.began = true, 0, s.opts.Monotonic()
+		c.due++
+		if (settled || c.due >= reclaimBusyRounds) && s.opts.Monotonic() >= c.notBefore {
+			c.running = true
+			c.due = 0
+			c.began = s.opts.Monotonic()
 			s.exec.Go(QueueDisk, func() { s.rewriteEngine(dead) })
 		}
 	case c.idle >= reclaimIdleRounds && s.worthReclaiming(dead+retained):

@@ -31,7 +31,9 @@ func TestDeletedSpaceIsReclaimed(t *testing.T) {
 	var e *reclaiming
 	c := newTestCluster(t, 1, func(o *Options) {
 		e = &reclaiming{Engine: o.Engine}
-		o.Engine, o.ReclaimKeys, o.Retention = e, 50, time.Minute
+		o.Engine = e
+		o.ReclaimKeys = 50
+		o.Retention = time.Minute
 	})
 	n := c.node(1)
 	for i := range 60 {
@@ -93,7 +95,10 @@ func TestARewriteNeedsAShareOfTheStore(t *testing.T) {
 	e, full := &rewriting{size: 4 * 200 * deletedKeyBytes, room: true}, false
 	c := newTestCluster(t, 1, func(o *Options) {
 		e.Engine = o.Engine
-		o.Engine, o.ReclaimKeys, o.Retention, o.DiskNearlyFull = e, 50, time.Minute, func() bool { return full }
+		o.Engine = e
+		o.ReclaimKeys = 50
+		o.Retention = time.Minute
+		o.DiskNearlyFull = func() bool { return full }
 	})
 	deleteAndRestart := func(keys, rewrites int) {
 		t.Helper()
@@ -122,7 +127,9 @@ func TestSpaceIsReclaimedOnAFullDisk(t *testing.T) {
 	var e *rewriting
 	c := newTestCluster(t, 1, func(o *Options) {
 		e = &rewriting{reclaiming: reclaiming{Engine: o.Engine}}
-		o.Engine, o.ReclaimKeys, o.Retention = e, 50, time.Minute
+		o.Engine = e
+		o.ReclaimKeys = 50
+		o.Retention = time.Minute
 	})
 	for i := range 60 {
 		c.ok(testRange, put(fmt.Sprint("k", i), "v"))

@@ -240,7 +240,11 @@ func TestC10ScheduleIsReplicated(t *testing.T) {
 // Under endless writes the stored records level off. That takes no scan if the index has room for the keys, and
 // otherwise at most four in one time to live.
 func TestC10EndlessWrites(t *testing.T) {
-	const perSecond, ttl, seconds = 20, 40, 200
+	const (
+		perSecond = 20
+		ttl       = 40
+		seconds   = 200
+	)
 	for budget, most := range map[int64]struct{ scans, stored int }{
 		1 << 20: {0, perSecond * (ttl + 2)},
 		1000:    {4 * seconds / ttl, perSecond * ttl * 3 / 2},

@@ -29,7 +29,10 @@ func newWideCluster(t *testing.T) *wideCluster {
 	w := &wideCluster{engine: &crowded{rewriting: rewriting{size: 1 << 30, room: true}}}
 	c := newTestCluster(t, 1, func(o *Options) {
 		w.engine.Engine = o.Engine
-		o.Engine, o.Retention, o.CheckpointTicks, o.DiskNearlyFull = w.engine, heldWindow, 20, func() bool { return w.full }
+		o.Engine = w.engine
+		o.Retention = heldWindow
+		o.CheckpointTicks = 20
+		o.DiskNearlyFull = func() bool { return w.full }
 	})
 	w.heldCluster = &heldCluster{testCluster: c, n: c.node(1)}
 	w.n.SetWindow(10 * time.Minute)

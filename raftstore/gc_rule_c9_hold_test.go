@@ -166,7 +166,8 @@ func TestC9AHoldAllowsForClocks(t *testing.T) {
 	var at, samples []hlc.Timestamp
 	for i := range 100 {
 		at = append(at, c.ok(testRange, put("x", fmt.Sprint(i))).ts())
-		if c.tick(1); follower.ticks.Load()%housekeepingTicks == 0 {
+		c.tick(1)
+		if follower.ticks.Load()%housekeepingTicks == 0 {
 			samples = append(samples, follower.clock.Wall())
 		}
 	}

@@ -72,7 +72,10 @@ func (s *Store) collectedWindow(now hlc.Timestamp) time.Duration {
 // followWindow takes a checkpoint if the window has changed, or a backup's position has to give way. That saves the window,
 // and lets the discard sequence advance. REQUIRES: the ticker.
 func (s *Store) followWindow() {
-	w, wanted, afforded, now := &s.window, s.Window(), s.affordedWindow(), s.clock.Wall()
+	w := &s.window
+	wanted := s.Window()
+	afforded := s.affordedWindow()
+	now := s.clock.Wall()
 	yields := s.opts.DiskNearlyFull() && s.holds.YieldsBelow(now.Add(-afforded), now)
 	drops := afforded < w.afforded || yields && !w.yields
 	if drops {
@@ -82,7 +85,9 @@ func (s *Store) followWindow() {
 	if drops || wanted != w.wanted {
 		s.checkpoint(raftlog.Batch{}, nil)
 	}
-	w.wanted, w.afforded, w.yields = wanted, afforded, yields
+	w.wanted = wanted
+	w.afforded = afforded
+	w.yields = yields
 }
 
 // countHistoryAsGarbage makes the engine rewrite its files when the history before a timestamp is discarded. Otherwise

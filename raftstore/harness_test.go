@@ -709,7 +709,8 @@ func (n *testNode) send(id ids.RangeID, req *locuspb.Request) *pending {
 	n.DoWith(req, RequestOptions{Timeline: tl}, func(r *locuspb.Response) {
 		answered()
 		p.resp = r
-		if p.calls++; p.calls > 1 {
+		p.calls++
+		if p.calls > 1 {
 			n.c.t.Errorf("a request was answered %d times: %v", p.calls, r)
 		}
 	})

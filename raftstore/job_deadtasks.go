@@ -96,7 +96,8 @@ func (r *Replica) countDeadFrom(v *readView, from []byte, dead uint64, done func
 			next = rec.Key
 			return false
 		}
-		if read, last = read+1, rec.Key; isDead(rec.Kind, rec.Due) {
+		read, last = read+1, rec.Key
+		if isDead(rec.Kind, rec.Due) {
 			dead++
 		}
 		return true

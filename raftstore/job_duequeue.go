@@ -78,7 +78,8 @@ func dueRecordOf(rec *keyrecord.Record) dueRecord {
 		d.lane.depth = uint8(m.GetDepth())
 	case keyrecord.Task:
 		t, _ := jobeval.DecodeTask(rec)
-		if d.lane.depth = uint8(t.GetDepth()); t.GetProcedure() && t.State == locuspb.Task_WAITING {
+		d.lane.depth = uint8(t.GetDepth())
+		if t.GetProcedure() && t.State == locuspb.Task_WAITING {
 			d.lane.procedure = 1 + uint8(crc32.ChecksumIEEE([]byte(t.Function+"\x00"+t.Caller))%math.MaxUint8)
 			d.function = t.Function
 		}
@@ -151,7 +152,9 @@ func (a *dueQueue) begin() {
 	a.r.outbox.reset(true)
 	a.mu.Lock()
 	a.clearLocked()
-	a.mu.open, a.mu.unread, a.mu.unmeasured = true, true, true
+	a.mu.open = true
+	a.mu.unread = true
+	a.mu.unmeasured = true
 	a.mu.Unlock()
 	a.r.seq.held.tasks.Store(0)
 	a.r.seq.held.messages.Store(0)
@@ -171,7 +174,11 @@ func (a *dueQueue) end() {
 func (a *dueQueue) clearLocked() {
 	a.r.store.dueQueues.bytes.Add(-a.mu.bytes)
 	a.mu.leads++
-	a.mu.open, a.mu.reading, a.mu.unread, a.mu.bytes, a.mu.lanes = false, false, false, 0, nil
+	a.mu.open = false
+	a.mu.reading = false
+	a.mu.unread = false
+	a.mu.bytes = 0
+	a.mu.lanes = nil
 	a.mu.dueAt, a.mu.started = make(map[string]duePlace), make(map[string]uint64)
 }
 

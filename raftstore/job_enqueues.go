@@ -39,7 +39,8 @@ func (e jobEval) combine(from []byte, enqueues []*locuspb.Message) error {
 		if m, err := decodeMessageRecord(rec); err != nil || !isEnqueue(m) { // another leaseholder has combined it
 			break
 		}
-		if all.Argument = append(all.Argument, seen.Argument...); first == nil {
+		all.Argument = append(all.Argument, seen.Argument...)
+		if first == nil {
 			first = rec
 		} else {
 			e.DropRecord(rec)

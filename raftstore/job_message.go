@@ -248,7 +248,8 @@ func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) 
 	var failed error
 	err = r.messages(v.seq, keys.KeySpan(from), func(rec *keyrecord.Record) bool {
 		m, err := decodeMessageRecord(rec)
-		if failed = err; err != nil {
+		failed = err
+		if err != nil {
 			return false
 		}
 		if bytes.Equal(m.Key, to) {
@@ -398,7 +399,9 @@ func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) 
 	}
 	due := e.TS
 	if err != nil {
-		task.Attempts, task.Error, due = 1, jobeval.ShortError(err), e.TS.Add(firstTaskPause)
+		task.Attempts = 1
+		task.Error = jobeval.ShortError(err)
+		due = e.TS.Add(firstTaskPause)
 	}
 	if m.Later {
 		due = max(due, e.TS.AddMillis(max(m.DelayMs, 0)))

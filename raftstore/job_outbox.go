@@ -65,9 +65,14 @@ func (o *outbox) reset(open bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.leads++
-	o.mu.open, o.mu.filling, o.mu.span, o.mu.delivered = open, false, nil, nil
+	o.mu.open = open
+	o.mu.filling = false
+	o.mu.span = nil
+	o.mu.delivered = nil
 	ordered.AsMap(&o.mu.messages).Clear()
-	o.mu.partsBytes, o.mu.spent, o.mu.toRemove = nil, nil, nil
+	o.mu.partsBytes = nil
+	o.mu.spent = nil
+	o.mu.toRemove = nil
 }
 
 func (o *outbox) addLocked(key string, m waitingMessage) {

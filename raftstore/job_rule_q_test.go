@@ -333,7 +333,8 @@ func TestA6LargeTasksAndMessagesAreRefused(t *testing.T) {
 		name, argument := strings.Repeat("f", x.name), make([]byte, x.argument)
 		sent = &locuspb.Message{Key: key("b"), Function: name, Argument: argument}
 		for _, req := range []*locuspb.Request{laterOf("a", 0, &locuspb.Task{Function: name, Argument: argument}), callOf("a", "send", "")} {
-			if err := c.do(c.leaseholder(testRange), testRange, req).err(); x.fits {
+			err := c.do(c.leaseholder(testRange), testRange, req).err()
+			if x.fits {
 				c.must(err)
 			} else {
 				want[*api.LimitError](t, "a large task or message", err)

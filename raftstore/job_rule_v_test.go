@@ -164,7 +164,8 @@ func TestPartsDoNotVisitRangesOneAfterAnother(t *testing.T) {
 			carry()
 		}
 	}
-	if w.tick(1); w.undelivered() != hlc.Max {
+	w.tick(1)
+	if w.undelivered() != hlc.Max {
 		t.Error("the parts for 15 ranges need more than 4 rounds")
 	}
 }
@@ -250,7 +251,8 @@ func TestV2PartsThatAreLeftHoldTheWatermarkBack(t *testing.T) {
 		t.Fatalf("the first message has made %d windows, want 1", n)
 	}
 	at, err := n.replica(testRange).undeliveredParts(before, []byte("job"), followedSpan.Intersect(w.info(testRange, n.id).Descriptor.Span))
-	if w.must(err); at >= put {
+	w.must(err)
+	if at >= put {
 		t.Errorf("a part of the put at %s is on its way, but up to %s all is said to be delivered", put, at)
 	}
 }

@@ -64,7 +64,10 @@ func (c *testCluster) follower(id ids.RangeID, job string) *testFollower {
 // try takes a step on the leaseholder.
 func (f *testFollower) try(s Follow) (out Followed, err error) {
 	n := f.c.leaseholder(f.id)
-	s.Job, s.Span, s.Deadline, s.Revision = []byte(f.job), followedSpan, hlc.Max, f.saved.Revision
+	s.Job = []byte(f.job)
+	s.Span = followedSpan
+	s.Deadline = hlc.Max
+	s.Revision = f.saved.Revision
 	if s.Done == nil {
 		s.Done = f.saved.Frontier
 	}
@@ -234,7 +237,8 @@ func TestY3LaterChangesWait(t *testing.T) {
 	calls := f.calls()
 	for range 2 {
 		out := f.step(Follow{Calls: calls})
-		if calls.Taken = out.Taken; out.Taken != 1 || out.Err == nil || out.Revision != 2 {
+		calls.Taken = out.Taken
+		if out.Taken != 1 || out.Err == nil || out.Revision != 2 {
 			t.Fatalf("the step has passed a change that failed: %+v", out)
 		}
 	}
@@ -431,7 +435,8 @@ func TestATaskRunsAgainSoonAfterARetryError(t *testing.T) {
 	c.ok(testRange, newTestSession(1, c.node(1).clock.Now()).with(1, &locuspb.Request{Op: &locuspb.Request_Task{Task: &locuspb.TaskRequest{
 		Key: key("k"), Task: &locuspb.Task{Function: "note"},
 	}}}))
-	if c.tick(4); runs < 2 {
+	c.tick(4)
+	if runs < 2 {
 		t.Errorf("the task has run %d times in %s", runs, 4*testTick)
 	}
 }

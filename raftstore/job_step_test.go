@@ -48,7 +48,11 @@ type taken struct {
 
 func (n *testNode) step(id ids.RangeID, s Step) *taken {
 	out := &taken{}
-	n.Step(id, &s, func(r StepResult, err error) { out.StepResult, out.err, out.calls = r, err, out.calls+1 })
+	n.Step(id, &s, func(r StepResult, err error) {
+		out.StepResult = r
+		out.err = err
+		out.calls = out.calls + 1
+	})
 	return out
 }
 

@@ -173,7 +173,9 @@ func (e jobEval) endTask(run *taskRun, result []byte, out jobeval.Effects, err e
 		}
 	case task.KeepResult:
 		e.Emit(out, run.key, by)
-		task.State, task.Result, task.Error = locuspb.Task_DONE, result, nil
+		task.State = locuspb.Task_DONE
+		task.Result = result
+		task.Error = nil
 		task.Argument = nil
 		rec.Due = e.TS.Add(taskResultKept)
 	default:
@@ -223,7 +225,9 @@ func (e jobEval) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locus
 		}
 		id := callIDOf(by)
 		task := proto.CloneOf(t.Task)
-		task.Created, task.State, task.Attempts = uint64(e.TS), locuspb.Task_WAITING, 0
+		task.Created = uint64(e.TS)
+		task.State = locuspb.Task_WAITING
+		task.Attempts = 0
 		task.Job, task.Change = nil, nil // a client can't make a task in the name of a job
 		e.SetRecord(&keyrecord.Record{
 			Kind: keyrecord.Task, Key: t.Key, ID: id[:], Due: e.TS.AddMillis(t.DelayMs), Revision: 1, Body: storefmt.MustMarshal(task),
@@ -245,8 +249,12 @@ func (e jobEval) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locus
 		e.DropRecord(rec)
 	case t.Action == locuspb.TaskRequest_RETRY && task.State == locuspb.Task_DEAD:
 		// It counts as a new task, so that an earlier cancellation of its job does not apply to it.
-		task.Created, task.State, task.Attempts = uint64(e.TS), locuspb.Task_WAITING, 0
-		rec.Due, rec.Revision, rec.Body = e.TS, rec.Revision+1, storefmt.MustMarshal(task)
+		task.Created = uint64(e.TS)
+		task.State = locuspb.Task_WAITING
+		task.Attempts = 0
+		rec.Due = e.TS
+		rec.Revision = rec.Revision + 1
+		rec.Body = storefmt.MustMarshal(task)
 		e.SetRecord(rec)
 	default:
 		return resp, nil
@@ -332,11 +340,14 @@ func (v *readView) tasks(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) 
 			return false
 		}
 		task, err := shownTask(rec)
-		if failed = err; err != nil {
+		failed = err
+		if err != nil {
 			return false
 		}
 		if !t.Dead || task.State == locuspb.Task_DEAD {
-			task.Argument, task.Change, task.Result = nil, nil, nil
+			task.Argument = nil
+			task.Change = nil
+			task.Result = nil
 			out.Tasks, size = append(out.Tasks, task), size+proto.Size(task)
 		}
 		return true
@@ -353,6 +364,8 @@ func shownTask(rec *keyrecord.Record) (*locuspb.Task, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.Key, t.Id, t.Due = rec.Key, rec.ID, uint64(rec.Due)
+	t.Key = rec.Key
+	t.Id = rec.ID
+	t.Due = uint64(rec.Due)
 	return t, nil
 }

@@ -63,7 +63,8 @@ func (s *Store) recovering(step *recovery.Step) (*Replica, error) {
 	case s.opts.Monotonic()-e.since < 2*s.clock.MaxOffset()+locks.CommitWithin: // rule N7
 		return nil, &api.RetryError{Reason: "the clocks have yet to pass the timestamps of the lost stores"}
 	}
-	if d := step.Descriptor_; step.Kind == locuspb.RecoveryStep_CREATE {
+	d := step.Descriptor_
+	if step.Kind == locuspb.RecoveryStep_CREATE {
 		return s.receiver(&locuspb.RaftEnvelope{
 			RangeId: d.GetRangeId(), ToReplica: d.GetNextReplicaId() - 1, ToStore: step.StoreId, Span: d.GetSpan(),
 		}, true)

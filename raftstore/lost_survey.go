@@ -83,7 +83,8 @@ func (s *Store) Survey(done func(*locuspb.SurveyStoreResponse)) {
 				continue
 			}
 			m, settled := r.survey(&st)
-			if out.Replicas = append(out.Replicas, m); !settled && !m.Led {
+			out.Replicas = append(out.Replicas, m)
+			if !settled && !m.Led {
 				out.Busy = fmt.Sprintf("store %s is still applying changes to range %d", s.opts.StoreID, r.id)
 			}
 		}
@@ -101,7 +102,9 @@ func (r *Replica) survey(st *replicaState) (_ *locuspb.SurveyedReplica, settled 
 	}
 	g, _ := s.log.Group(r.id)
 	term, err := s.log.Term(r.id, g.Last) // fails while the log of a split's child is being created
-	m.Descriptor_, m.LastIndex, m.LastTerm = api.DescriptorToProto(st.desc), uint64(g.Last), uint64(term)
+	m.Descriptor_ = api.DescriptorToProto(st.desc)
+	m.LastIndex = uint64(g.Last)
+	m.LastTerm = uint64(term)
 	m.Applied, m.Timestamp = uint64(st.applied.Index), uint64(st.applied.TS)
 	m.Damaged, m.Locked = st.damaged, st.locks != nil
 	committed := max(st.committed, ids.Index(g.HardState.GetCommit()), s.replaying(r.id))

@@ -120,7 +120,8 @@ func (r *Replica) proposeMerge(s *replicaState, step merge.Step, failed func(err
 		change: &descriptorChange{epoch: s.desc.Epoch, mergeFrom: s.applied.Merge, merge: &step},
 		done: func(resp *locuspb.Response) {
 			r.onRaftQueue(func() {
-				if m.proposing = false; resp.Error != nil && failed != nil {
+				m.proposing = false
+				if resp.Error != nil && failed != nil {
 					failed(api.FromProto(resp.Error))
 				}
 			})
@@ -130,7 +131,8 @@ func (r *Replica) proposeMerge(s *replicaState, step merge.Step, failed func(err
 
 // mergeApplied is called on the Raft queue after a merge entry was published.
 func (r *Replica) mergeApplied(o *outcome) {
-	switch m := &r.raft.merge; o.merge {
+	m := &r.raft.merge
+	switch o.merge {
 	case merge.Commit:
 		if r.snapshot().leaseholder {
 			r.dueQueue.begin() // to find the tasks and messages of the absorbed range

@@ -51,7 +51,9 @@ func (b *batch) mergeStep(c *command) {
 	if step.Action == merge.Freeze || step.Action == merge.Thaw || step.Action == merge.Commit {
 		r.freeze() // no evaluation may begin with the state from before this entry
 	}
-	b.entry.Kind, b.entry.Payload, b.entry.Closed = entry.KindMerge, step.Encode(), b.entry.TS
+	b.entry.Kind = entry.KindMerge
+	b.entry.Payload = step.Encode()
+	b.entry.Closed = b.entry.TS
 	b.addAnswer(c, &locuspb.Response{Timestamp: uint64(b.entry.TS)})
 }
 
@@ -119,7 +121,9 @@ func (r *Replica) replicasReady(s *replicaState) error {
 // TestM6AWriteBeforeTheCommitCancelsIt, TestM6TheLastWriteSurvivesRestartsAndSnapshots,
 // TestM6IdleWatchersAndTriggersContinue, TestM6AScanOfAnIdleRangeContinues, TestM6KeyRecordsDelayAMerge.
 func (s *Store) atRest(st *replicaState) error {
-	id, now, rest := st.desc.ID, s.clock.Wall(), s.opts.Retention+2*s.clock.MaxOffset()
+	id := st.desc.ID
+	now := s.clock.Wall()
+	rest := s.opts.Retention + 2*s.clock.MaxOffset()
 	switch held := s.holds.OldestHeld(now); {
 	case st.locks.Len() > 0:
 		return invalidArgument("range %d can't merge while a transaction has locked its keys", id)

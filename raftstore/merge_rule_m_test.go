@@ -465,7 +465,8 @@ func TestM9TheLogEndsWithACheckpoint(t *testing.T) {
 			n.exec.hold(!checkpointed, QueueDisk)
 			c.heal()
 			c.tickUntil("store 3 applies the commit", func() bool { return n.replica(mergedRange) == nil })
-			if c.ok(testRange, put("y", "2")); checkpointed {
+			c.ok(testRange, put("y", "2"))
+			if checkpointed {
 				n.takeCheckpoint()
 			}
 			n.crash(true)

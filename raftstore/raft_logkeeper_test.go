@@ -57,7 +57,11 @@ func TestLogIsKeptUntilAllReplicasHaveIt(t *testing.T) {
 
 // TestLogBudgetIsShared: two busy ranges exceed the budget together, and neither does alone. A third keeps its entries.
 func TestLogBudgetIsShared(t *testing.T) {
-	const budget, second, calm = 300_000, 100, 101
+	const (
+		budget = 300_000
+		second = 100
+		calm   = 101
+	)
 	c := newTestCluster(t, 3, func(o *Options) { o.CheckpointTicks, o.LogBytes = 10, budget })
 	c.split(testRange, "m", second)
 	c.split(second, "t", calm)
@@ -81,7 +85,11 @@ func TestLogBudgetIsShared(t *testing.T) {
 // than it keeps for absent replicas. The learner needs another snapshot only if they exceed the store's bound.
 func TestL29ALargeRangeIsCopiedOnce(t *testing.T) {
 	for logBytes, want := range map[int64]uint64{100_000: 1, 50_000: 2} {
-		c := newTestCluster(t, 1, func(o *Options) { o.CheckpointTicks, o.MaxLagBytes, o.LogBytes = 10, 10_000, logBytes })
+		c := newTestCluster(t, 1, func(o *Options) {
+			o.CheckpointTicks = 10
+			o.MaxLagBytes = 10_000
+			o.LogBytes = logBytes
+		})
 		c.putMany(1000, 1000)
 		c.tick(30)
 		learner := c.addNode()

@@ -16,7 +16,9 @@ func TestAnOlderCopyIsNamed(t *testing.T) {
 	n := c.node(lead.id%3 + 1)
 	r := n.replica(testRange)
 	m := &raftpb.Message{}
-	m.Type, m.From, m.To = raftpb.MsgHeartbeat.Enum(), new(uint64(lead.replica(testRange).self)), new(uint64(r.self))
+	m.Type = raftpb.MsgHeartbeat.Enum()
+	m.From = new(uint64(lead.replica(testRange).self))
+	m.To = new(uint64(r.self))
 	m.Term, m.Commit = new(uint64(r.snapshot().term)), new(uint64(1000))
 	r.post(raftInput{message: m})
 	n.exec.run()

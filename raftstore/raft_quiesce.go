@@ -63,7 +63,8 @@ func (r *Replica) countQuiesceTicks(progress []ReplicaProgress) {
 		r.raft.quiesceTicks = 0
 		return
 	}
-	if r.raft.quiesceTicks++; r.raft.brief || r.store.crowded.Load() {
+	r.raft.quiesceTicks++
+	if r.raft.brief || r.store.crowded.Load() {
 		r.raft.quiesceTicks = r.store.opts.QuiesceTicks // rule D10
 	}
 }

@@ -85,7 +85,9 @@ const keptInputs = 8
 func (r *Replica) drive() {
 	r.inbox.Lock()
 	inputs := r.inbox.inputs
-	r.inbox.inputs, r.inbox.scheduled, r.inbox.ticking = r.raft.done, false, false
+	r.inbox.inputs = r.raft.done
+	r.inbox.scheduled = false
+	r.inbox.ticking = false
 	r.inbox.Unlock()
 	r.raft.done = nil
 	if r.raft.stopped {
@@ -409,9 +411,13 @@ func (r *Replica) roleChanged() {
 		if was || began {
 			s.leaseholder = false
 		}
-		s.term, s.leader, s.isLeader = term, lead, leads
+		s.term = term
+		s.leader = lead
+		s.isLeader = leads
 		if was || began || !leads {
-			s.transferring, s.leaseUntil, s.leaseVoid = false, 0, false
+			s.transferring = false
+			s.leaseUntil = 0
+			s.leaseVoid = false
 		}
 		if !leads {
 			s.progress = nil
@@ -454,7 +460,9 @@ func (r *Replica) maybeBecomeLeaseholder() {
 			invariant.Check(s.leaseUntil == 0, "range %s: term %d begins with an earlier lease (D3)", r.id, s.term)
 			invariant.Check(r.store.clock.Last() >= s.applied.TS,
 				"range %s: the clock is below the log at %s (C3)", r.id, s.applied.TS)
-			s.leaseholder, became, term = true, true, s.term
+			s.leaseholder = true
+			became = true
+			term = s.term
 		}
 	})
 	if became {
@@ -651,7 +659,8 @@ func (r *Replica) closeWhenIdle() {
 		r.raft.idleTicks = 0
 		return
 	}
-	if r.raft.idleTicks++; r.raft.idleTicks < r.store.opts.IdleTicks {
+	r.raft.idleTicks++
+	if r.raft.idleTicks < r.store.opts.IdleTicks {
 		return
 	}
 	r.raft.idleTicks = 0

@@ -132,7 +132,8 @@ func (r *Replica) wakeIfDue() {
 		return
 	}
 	r.wakeBriefly()
-	switch s := r.snapshot(); g.kind {
+	s := r.snapshot()
+	switch g.kind {
 	case following:
 		r.leaderLost(g.store)
 	case leading:
@@ -162,7 +163,8 @@ func (r *Replica) wakeFor(m *raftpb.Message) {
 	if !asksForVote(m) || len(groups) == 0 || groups[0].kind != following {
 		return
 	}
-	if s := r.snapshot(); r.store.mustWake(groups[0]) {
+	s := r.snapshot()
+	if r.store.mustWake(groups[0]) {
 		r.forgetLeader(&s, groups[0].store)
 	} else {
 		r.queryMembership(&s)

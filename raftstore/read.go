@@ -98,7 +98,9 @@ func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq,
 			return nil, &api.TimestampUnavailableError{Timestamp: ts, Oldest: r.history.Oldest(), Reason: "it is above this replica's closed timestamp"}
 		}
 		v.at = max(v.at, ts)
-		v.seq, v.rows, v.count = r.store.holds.Acquire(s.visible), s.rowsAt(published), s.applied.Count
+		v.seq = r.store.holds.Acquire(s.visible)
+		v.rows = s.rowsAt(published)
+		v.count = s.applied.Count
 		return v, nil
 	}
 	// The search reads the versions of the applied state above the discard sequence, which therefore must not advance
@@ -313,7 +315,8 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl
 	q.look = func(v *readView) (read keys.Span, err error) {
 		switch op := req.Op.(type) {
 		case *locuspb.Request_Get:
-			if resp, expiry, err = v.get(op.Get); v.locks != nil || v.seq < v.locksSince {
+			resp, expiry, err = v.get(op.Get)
+			if v.locks != nil || v.seq < v.locksSince {
 				read = keys.KeySpan(op.Get.Key)
 			}
 		case *locuspb.Request_Scan:
@@ -428,7 +431,8 @@ func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hl
 	}
 	maxBytes := min(cmp.Or(op.MaxBytes, defaultScanBytes), maxScanBytes)
 	packed := v.packed
-	if read = span; len(v.late) > 0 {
+	read = span
+	if len(v.late) > 0 {
 		read, packed = v.completed, v.packedPieces
 	}
 	out := &locuspb.ScanResponse{ReadTimestamp: uint64(v.at)}
@@ -459,7 +463,9 @@ func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hl
 // packed scans the engine at the view's sequence. If the engine can't read its data, that is damage, and the store
 // stops.
 func (v *readView) packed(o engine.ScanOptions) (engine.ScanResult, error) {
-	o.Seq, o.At, o.Gaps = v.seq, v.at, v.r.store.gaps
+	o.Seq = v.seq
+	o.At = v.at
+	o.Gaps = v.r.store.gaps
 	res, err := engine.ScanPacked(v.r.store.engine, o)
 	return res, v.r.store.failRead(err)
 }

@@ -89,7 +89,8 @@ func (q *sequencer) closable(want hlc.Timestamp, retry func(error)) (limit hlc.T
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c := &q.mu.ceiling
-	if limit = min(want, c.at); c.evaluating != 0 {
+	limit = min(want, c.at)
+	if c.evaluating != 0 {
 		limit = min(limit, c.evaluating.Prev())
 	}
 	var last *inflight // the entry after which nothing in flight is in the way
@@ -178,7 +179,9 @@ func (r *Replica) renewCeiling() {
 	c, due := &q.mu.ceiling, false
 	if c.used {
 		if now := r.store.clock.Now(); now >= c.renewAt {
-			c.used, c.renewAt, due = false, now.Add(ceilingLead/2), true
+			c.used = false
+			c.renewAt = now.Add(ceilingLead / 2)
+			due = true
 		}
 	}
 	q.mu.Unlock()

@@ -157,7 +157,8 @@ func TestC12ANewLeaderWritesAboveTheCeiling(t *testing.T) {
 				if n == old {
 					continue
 				}
-				if n.mono += testTick; clocksRun {
+				n.mono += testTick
+				if clocksRun {
 					n.wall = n.wall.Add(testTick)
 				}
 				n.Tick()

@@ -66,7 +66,8 @@ func (c *Cells) Read(needs columns.Needs, more func(Batch) bool) (*Chunk, error)
 	}
 	if shared {
 		c.view.r.store.yield()
-		if k.ticket = c.cells.Claim(&c.piece, c.end, k.outline.Bounds, k.mark(k.Len()).Bytes); k.Cacheable() {
+		k.ticket = c.cells.Claim(&c.piece, c.end, k.outline.Bounds, k.mark(k.Len()).Bytes)
+		if k.Cacheable() {
 			c.claimed += c.read.Bytes
 			k.first = c.piece.New()
 		}
@@ -84,7 +85,9 @@ func (k *Chunk) readRecords(more func(Batch) bool) (finished bool, err error) {
 	err = c.scan(c.claimed < longScanBytes || !c.piece.New(), func(b block) bool {
 		if !b.cached { // the scan reuses its buffer
 			buf := batchBuffers.Get().(*[]byte)
-			b.Batch, k.buffers, k.engine = append(*buf, b.Batch...), append(k.buffers, buf), true
+			b.Batch = append(*buf, b.Batch...)
+			k.buffers = append(k.buffers, buf)
+			k.engine = true
 		}
 		k.records = append(k.records, b.Batch)
 		k.outline.Marks = append(k.outline.Marks, scancache.Mark{Key: b.end, Records: c.read.Records, Bytes: c.read.Bytes})
@@ -108,7 +111,8 @@ func (k *Chunk) takePart(cell *scancache.Outline, list []*columns.Column, span k
 	for i, column := range list {
 		k.columns[i] = column.Slice(from.Records, to.Records)
 	}
-	if k.decoded = false; k.records != nil {
+	k.decoded = false
+	if k.records != nil {
 		return nil
 	}
 	marks := slices.DeleteFunc(slices.Clone(cell.Marks), func(m scancache.Mark) bool { return !span.Contains(m.Key) })
@@ -140,10 +144,14 @@ func (c *Cells) locate(cell *scancache.Outline, key []byte) (scancache.Mark, err
 // KeepAll remembers what the function has made of all records of consecutive chunks, which must be cacheable. It may be
 // called by any goroutine. The caller must not change the value later.
 func (c *Cells) KeepAll(chunks []*Chunk, value []byte) {
-	tickets, bounds, result := make([]scancache.Ticket, len(chunks)), scancache.Bounds{}, Result{Value: value}
+	tickets := make([]scancache.Ticket, len(chunks))
+	bounds := scancache.Bounds{}
+	result := Result{Value: value}
 	for i, k := range chunks {
 		end := k.mark(k.Len())
-		tickets[i], result.Records, result.Bytes = k.ticket, result.Records+end.Records, result.Bytes+end.Bytes
+		tickets[i] = k.ticket
+		result.Records = result.Records + end.Records
+		result.Bytes = result.Bytes + end.Bytes
 		bounds.Narrow(k.outline.Bounds)
 	}
 	c.cells.KeepAll(tickets, bounds, result)
@@ -207,7 +215,9 @@ func (k *Chunk) Describe(from, to int) Batch {
 
 // Batch returns the batches [from, to) as one. Only a single batch has packed records, and only if the chunk holds them.
 func (k *Chunk) Batch(from, to int) Batch {
-	b, start, end := k.Describe(from, to), k.mark(from), k.mark(to)
+	b := k.Describe(from, to)
+	start := k.mark(from)
+	end := k.mark(to)
 	if k.records != nil && to == from+1 {
 		b.Packed = k.records[from]
 	}

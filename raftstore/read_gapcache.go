@@ -49,14 +49,16 @@ func (a *applier) hintGaps(batches []engine.Batch) {
 			if !op.Delete || op.Key[0] != storefmt.PrefixData {
 				continue
 			}
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				first = op.Key
 			}
 			if n == every {
 				a.s.gaps.Missed(first) // a gap is searched forward, so later keys would not find its beginning
 				a.s.expectReader(first[1:])
 			}
-			if a.deletes++; a.deletes%every == 0 {
+			a.deletes++
+			if a.deletes%every == 0 {
 				a.s.gaps.Missed(op.Key)
 			}
 		}

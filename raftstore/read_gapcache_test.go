@@ -228,7 +228,8 @@ func TestAPutIntoAGapDuringAScan(t *testing.T) {
 		c.settle()
 		yields := 0
 		at = func() {
-			if yields++; yields == when {
+			yields++
+			if yields == when {
 				count()
 			}
 		}

@@ -132,7 +132,8 @@ func (q *readRounds) tick(r *Replica) {
 	if !q.underWay {
 		return
 	}
-	if q.ticks++; q.ticks >= r.store.opts.HeartbeatTicks*2 {
+	q.ticks++
+	if q.ticks >= r.store.opts.HeartbeatTicks*2 {
 		q.ask(r)
 	}
 }
@@ -179,7 +180,9 @@ func (q *readRounds) idle() bool { return !q.underWay && len(q.next) == 0 && len
 // and continue.
 func (q *readRounds) fail(err error) {
 	waiting := append(q.current, q.next...)
-	q.current, q.next, q.underWay = nil, nil, false
+	q.current = nil
+	q.next = nil
+	q.underWay = false
 	for _, w := range waiting {
 		w.confirmed(err)
 	}

@@ -129,7 +129,9 @@ func (r *Replica) getCached(req *locuspb.Request, key []byte, arrived time.Durat
 		result locuspb.Response_Get
 		get    locuspb.GetResponse
 	}{}
-	m.answer.Timestamp, m.answer.Result, m.result.Get = uint64(at), &m.result, &m.get
+	m.answer.Timestamp = uint64(at)
+	m.answer.Result = &m.result
+	m.result.Get = &m.get
 	setGet(&m.get, row.Found, row.Value, row.Timestamp, row.Expires)
 	return &m.answer, true
 }
@@ -142,6 +144,9 @@ func getResponse(found bool, value []byte, ts, expires hlc.Timestamp) *locuspb.G
 
 func setGet(m *locuspb.GetResponse, found bool, value []byte, ts, expires hlc.Timestamp) {
 	if found {
-		m.Found, m.Value, m.Timestamp, m.Expires = true, value, uint64(ts), uint64(expires)
+		m.Found = true
+		m.Value = value
+		m.Timestamp = uint64(ts)
+		m.Expires = uint64(expires)
 	}
 }

@@ -66,7 +66,8 @@ func TestSecondSnapshotDuringIngest(t *testing.T) {
 				if l.snap != nil {
 					report := l.snap.done
 					l.snap.done = func(err error) {
-						if sent++; sent == 1 && err == nil {
+						sent++
+						if sent == 1 && err == nil {
 							err = errors.New("the answer was lost")
 						}
 						report(err)

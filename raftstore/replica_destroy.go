@@ -146,7 +146,8 @@ func (s *Store) wipe(id ids.RangeID, next ids.ReplicaID, span keys.Span, initial
 			s.fatal(err)
 			return
 		}
-		if spans[0] = rest; rest.Empty() {
+		spans[0] = rest
+		if rest.Empty() {
 			spans = spans[1:]
 		}
 		s.applier.run(step)
@@ -166,7 +167,8 @@ func (a *applier) wipeSome(span keys.Span) (rest keys.Span, err error) {
 			b.Ops, size = append(b.Ops, engine.Op{Key: bytes.Clone(r.Key), Delete: true}), size+len(r.Key)+len(r.Value)
 		}
 	}
-	if rest = (keys.Span{Start: span.End, End: span.End}); it.Valid() {
+	rest = (keys.Span{Start: span.End, End: span.End})
+	if it.Valid() {
 		rest.Start = bytes.Clone(it.Key())
 	}
 	err = it.Err()

@@ -88,7 +88,9 @@ func (r *Replica) refuseHistoryLoss(build buildFunc, replaced ids.ReplicaID) bui
 func (r *Replica) checkHistory(from, to *topology.Descriptor, replaced ids.ReplicaID) error {
 	s, own := r.snapshot(), r.oldestHere()
 	start := r.oldestWanted()
-	kept, lost, victim := hlc.Max, hlc.Max, topology.Replica{}
+	kept := hlc.Max
+	lost := hlc.Max
+	victim := topology.Replica{}
 	for _, rep := range from.Replicas {
 		oldest := s.oldest[rep.ID]
 		if rep.ID == r.self {

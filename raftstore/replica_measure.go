@@ -225,7 +225,8 @@ func (m *measuring) add(key []byte, val engine.Value) {
 	if val.Expires == 0 {
 		return
 	}
-	if m.expiring++; m.expiring%m.stride == 0 {
+	m.expiring++
+	if m.expiring%m.stride == 0 {
 		m.expiries = append(m.expiries, val.Expires)
 	}
 	if len(m.expiries) == measureKeys {

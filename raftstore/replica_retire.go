@@ -107,7 +107,8 @@ func (r *Replica) tickRetired() {
 	if belongs && (self.Role != topology.Learner || s.leader != 0) {
 		return
 	}
-	if r.raft.retiredTicks++; r.raft.retiredTicks%removalQueryTicks == 1 {
+	r.raft.retiredTicks++
+	if r.raft.retiredTicks%removalQueryTicks == 1 {
 		r.queryMembership(&s)
 	}
 }

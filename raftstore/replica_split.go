@@ -132,14 +132,20 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 		return
 	}
 	r := newReplica(s, c.desc.ID, c.self)
-	r.apply.state, r.apply.desc, r.apply.locks, r.history = c.state, c.desc, c.locks, c.history
+	r.apply.state = c.state
+	r.apply.desc = c.desc
+	r.apply.locks = c.locks
+	r.history = c.history
 	from := parent.snapshot()
 	invariant.Check(from.desc.Span.ContainsSpan(c.desc.Span),
 		"range %s has given up %s before range %s exists (I3)", parent.id, c.desc.Span, r.id)
-	if r.mu.state.locks, r.mu.state.locksSince = c.locks, from.locksSince; from.locks != nil {
+	r.mu.state.locks, r.mu.state.locksSince = c.locks, from.locksSince
+	if from.locks != nil {
 		r.mu.state.locksSince = c.seq
 	}
-	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = c.desc, c.state, c.seq
+	r.mu.state.desc = c.desc
+	r.mu.state.applied = c.state
+	r.mu.state.visible = c.seq
 	r.mu.state.gen = from.gen // the data stays where it is
 	r.mu.state.change.settled = true
 	r.apply.lastWrite, r.mu.state.lastWrite = parent.apply.lastWrite, parent.apply.lastWrite

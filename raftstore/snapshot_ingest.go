@@ -180,7 +180,8 @@ func (g *ingest) wipeStep() {
 		g.a.s.fatal(err)
 		return
 	}
-	if g.wipe[0] = rest; rest.Empty() {
+	g.wipe[0] = rest
+	if rest.Empty() {
 		g.wipe = g.wipe[1:]
 	}
 	g.next(g.wipeStep)
@@ -252,7 +253,9 @@ func (g *ingest) finish() {
 		a.s.fatal(err)
 		return
 	}
-	r.apply.state, r.apply.desc, r.apply.locks = g.applied, g.desc, held
+	r.apply.state = g.applied
+	r.apply.desc = g.desc
+	r.apply.locks = held
 	lastWrite := cmp.Or(hlc.Timestamp(g.in.head.LastWrite), g.applied.TS)
 	r.apply.lastWrite, r.apply.lastRecord = lastWrite, g.applied.TS
 	a.ingest = nil
@@ -268,10 +271,15 @@ func (g *ingest) finish() {
 		invariant.Check(seq > st.visible,
 			"range %s: a snapshot at sequence %d, but %d is visible (D1)", r.id, seq, st.visible)
 		r.history = h
-		st.desc, st.applied, st.visible, st.ingesting = g.desc, g.applied, seq, false
+		st.desc = g.desc
+		st.applied = g.applied
+		st.visible = seq
+		st.ingesting = false
 		st.gen, st.change = a.s.gens.Add(1), lastChangeOf(g.applied)
 		st.locks, st.locksSince = held, seq
-		st.lastWrite, st.lastRecord, st.roughAt = lastWrite, g.applied.TS, g.applied.Count
+		st.lastWrite = lastWrite
+		st.lastRecord = g.applied.TS
+		st.roughAt = g.applied.Count
 		st.reserved = keys.Span{}
 		st.damaged = false // nothing of the old data is left
 		r.mu.Unlock()

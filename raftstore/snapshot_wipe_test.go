@@ -21,7 +21,8 @@ func TestE7AReplicaThatWasJustIngestedIsWiped(t *testing.T) {
 		c.removeOn(testRange, 3)
 		n := c.node(3)
 		for range 50 {
-			if c.tick(1); n.replica(testRange) == nil {
+			c.tick(1)
+			if n.replica(testRange) == nil {
 				break
 			}
 		}

@@ -254,7 +254,8 @@ func (s *Store) overlapLocked(id ids.RangeID, span keys.Span) (ids.RangeID, bool
 		}
 	}
 	for other := range s.mu.spans.Overlapping(span) {
-		if s.visits.Add(1); other == id {
+		s.visits.Add(1)
+		if other == id {
 			continue
 		}
 		st := s.mu.replicas[other].snapshot()

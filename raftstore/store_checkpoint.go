@@ -76,7 +76,8 @@ func (s *Store) beginCheckpoint() {
 		c.extra, c.waiting = raftlog.Batch{}, nil
 		s.checkpointNow(extra, func() {
 			for _, durable := range waiting {
-				if c.requested.Add(-1); durable != nil {
+				c.requested.Add(-1)
+				if durable != nil {
 					durable()
 				}
 			}

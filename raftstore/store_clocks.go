@@ -132,7 +132,8 @@ func (s *Store) watchClock() {
 		every = s.opts.HeartbeatTicks
 	}
 	if ticks%every == 1%every {
-		if peers := s.notePeers(); unsure || s.liveness.Promise() == 0 {
+		peers := s.notePeers()
+		if unsure || s.liveness.Promise() == 0 {
 			s.probeClocks(peers, nil)
 		}
 	}
@@ -167,7 +168,9 @@ func (s *Store) notePeers() []ids.StoreID {
 	delete(peers, s.opts.StoreID)
 	w := &s.clocks
 	w.mu.Lock()
-	w.mu.peers, w.mu.alone, w.mu.hasReplicas = peers, alone, hasReplicas
+	w.mu.peers = peers
+	w.mu.alone = alone
+	w.mu.hasReplicas = hasReplicas
 	maps.DeleteFunc(w.mu.samples, func(id ids.StoreID, _ clockoffset.Sample) bool { return !peers[id] })
 	sorted := slices.Sorted(maps.Keys(peers))
 	s.liveness.SetPeers(sorted, len(peers) > s.opts.ProbedPeers && s.opts.Gate.Version() >= version.Regions)

@@ -44,7 +44,8 @@ func (l *logged) raise(ts hlc.Timestamp) {
 // StoreClock returns a timestamp at or above all entries that this store has logged for the spans of its report. It
 // needs no lease, and wakes no range. Package coverage makes a fresh timestamp of such answers (rule C13).
 func (s *Store) StoreClock(req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {
-	if s.noticeStep(); s.clocks.off.Load() || !s.clock.Anchored() || s.stopped() {
+	s.noticeStep()
+	if s.clocks.off.Load() || !s.clock.Anchored() || s.stopped() {
 		return nil, &api.RetryError{Reason: "the store is stopping, or its clock is not confirmed"}
 	}
 	report := s.coverage()

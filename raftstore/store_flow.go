@@ -216,7 +216,9 @@ func (r *Replica) admit(d *topology.Descriptor, req *locuspb.Request, with attac
 		r.startCommand(req, with, size, tl, reply)
 		return
 	}
-	f, class, limit := &r.store.flow, flow.Regular, r.store.opts.Flow.CommandBytes
+	f := &r.store.flow
+	class := flow.Regular
+	limit := r.store.opts.Flow.CommandBytes
 	if req.Bulk {
 		class, limit = flow.Bulk, limit/2
 	}

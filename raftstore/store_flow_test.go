@@ -148,7 +148,9 @@ func TestPressureSlowsBulkWritesAndJobsFirst(t *testing.T) {
 func TestQueuesAreBoundedForTheStore(t *testing.T) {
 	const limit, size = 100_000, 8800
 	c := newTestCluster(t, 3, func(o *Options) { o.Flow = FlowOptions{CommandBytes: limit, BacklogBytes: limit} })
-	lead, follower, value := c.node(1), c.node(3), strings.Repeat("v", size)
+	lead := c.node(1)
+	follower := c.node(3)
+	value := strings.Repeat("v", size)
 
 	follower.exec.hold(true, QueueLog)
 	c.tick(4)

@@ -287,9 +287,14 @@ func (s *Store) openReplica(id ids.RangeID, seq ids.Seq, saved *locuspb.AppliedI
 		}
 	}
 	r := newReplica(s, id, meta.Replica)
-	r.apply.state, r.apply.desc, r.apply.locks, r.history = st, desc, held, h
+	r.apply.state = st
+	r.apply.desc = desc
+	r.apply.locks = held
+	r.history = h
 	r.mu.state.locks, r.mu.state.locksSince = held, max(version, seq)
-	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = desc, st, max(version, seq)
+	r.mu.state.desc = desc
+	r.mu.state.applied = st
+	r.mu.state.visible = max(version, seq)
 	r.mu.state.change = lastChangeOf(st)
 	r.mu.state.roughAt = st.Count // it is not recorded which entries were exact (rule A11)
 	r.apply.lastWrite = cmp.Or(hlc.Timestamp(saved.GetLastWrite()), st.TS)

@@ -591,7 +591,8 @@ func TestE7AParentWaitsForTheWipeOfItsChild(t *testing.T) {
 					c.must(n.wal.Sync())
 					n.crash(true)
 					n.start()
-					if restart = false; len(n.mu.wiping) == 0 {
+					restart = false
+					if len(n.mu.wiping) == 0 {
 						t.Fatal("the wipe was not resumed")
 					}
 				}
@@ -626,7 +627,8 @@ func TestI3ALaterSnapshotDoesNotFreeAReservedSpan(t *testing.T) {
 		}
 		return l.snap != nil
 	}
-	if c.tick(5); divided == nil {
+	c.tick(5)
+	if divided == nil {
 		t.Fatal("the leader has sent no snapshot after the split")
 	}
 
@@ -643,10 +645,12 @@ func TestI3ALaterSnapshotDoesNotFreeAReservedSpan(t *testing.T) {
 		return n.mono
 	}
 	n.exec.hold(true, QueueApply)
-	if n.exec.run(); !began || !n.replica(testRange).snapshot().ingesting {
+	n.exec.run()
+	if !began || !n.replica(testRange).snapshot().ingesting {
 		t.Fatal("the snapshots did not meet")
 	}
-	if c.tick(5); n.replica(child) != nil {
+	c.tick(5)
+	if n.replica(child) != nil {
 		t.Fatal("the child was created over the span that its parent is ingesting")
 	}
 	c.lose = nil
@@ -664,7 +668,8 @@ func addAgainWithoutSnapshot(c *testCluster, n *testNode) (first *delayedSnapsho
 	c.ok(testRange, put("x", "1"))
 	c.removeOn(testRange, n.id)
 	for i := 0; n.replica(testRange) != nil; i++ {
-		if c.tick(1); i == 100 {
+		c.tick(1)
+		if i == 100 {
 			c.t.Fatalf("store %s keeps its replica", n.id)
 		}
 	}
@@ -677,7 +682,8 @@ func addAgainWithoutSnapshot(c *testCluster, n *testNode) (first *delayedSnapsho
 	lead, op := c.operator(testRange)
 	op.Step = &locuspb.Operator_AddLearner{AddLearner: &locuspb.AddLearner{StoreId: uint64(n.id)}}
 	c.must(c.operate(lead, op))
-	if c.tick(5); first == nil {
+	c.tick(5)
+	if first == nil {
 		c.t.Fatal("the leader has sent no snapshot")
 	}
 	return first

@@ -168,7 +168,8 @@ func (v *readView) addLate(key []byte, granted hlc.Timestamp, guess ids.Seq) (en
 		failed = cmp.Or(failed, err)
 		return locks.HeldSince(rec) != granted
 	}
-	if end = guess; guess == 0 || !over(guess) || over(guess-1) {
+	end = guess
+	if guess == 0 || !over(guess) || over(guess-1) {
 		end = v.seq + 1 + ids.Seq(sort.Search(int(v.visible-v.seq), func(i int) bool { return over(v.seq + 1 + ids.Seq(i)) }))
 	}
 	commit, err := s.commitIn(key, end)
@@ -233,7 +234,8 @@ func (v *readView) pieces(span keys.Span, reverse bool) iter.Seq2[keys.Span, *re
 		list = append(list, piece{keys.Span{Start: span.Start, End: key.Start}, v.seq}, piece{key, w.seq})
 		span.Start = key.End
 	}
-	if list = append(list, piece{span, v.seq}); reverse {
+	list = append(list, piece{span, v.seq})
+	if reverse {
 		slices.Reverse(list)
 	}
 	return func(yield func(keys.Span, *readView) bool) {
@@ -251,16 +253,20 @@ func (v *readView) packedPieces(o engine.ScanOptions) (all engine.ScanResult, er
 	o.Buffer = func() []byte { return []byte{} } // most pieces have one record
 	for span, piece := range v.pieces(o.Span, o.Reverse) {
 		if limit > 0 && all.Records == limit || all.Bytes >= maxBytes {
-			if all.Resume = span.Start; o.Reverse {
+			all.Resume = span.Start
+			if o.Reverse {
 				all.Resume = span.End
 			}
 			break
 		}
-		if o.Span, o.MaxBytes = span, maxBytes-all.Bytes; limit > 0 {
+		o.Span, o.MaxBytes = span, maxBytes-all.Bytes
+		if limit > 0 {
 			o.Limit = limit - all.Records
 		}
 		res, err := piece.packed(o)
-		all.Records, all.Bytes, all.Resume = all.Records+res.Records, all.Bytes+res.Bytes, res.Resume
+		all.Records = all.Records + res.Records
+		all.Bytes = all.Bytes + res.Bytes
+		all.Resume = res.Resume
 		if err != nil || res.Resume != nil {
 			return all, err
 		}

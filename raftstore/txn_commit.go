@@ -90,7 +90,8 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 			Kind: keyrecord.Outbox, Key: anchor, ID: p.id, Due: b.entry.TS, Revision: 1, Body: storefmt.MustMarshal(&locuspb.Message{Unlock: m}),
 		})
 	}
-	if a.commit = b.entry.TS; len(a.parts) > 0 {
+	a.commit = b.entry.TS
+	if len(a.parts) > 0 {
 		a.r.transactions.Post(a.advance)
 	}
 	b.endReservations(a.req.GetTransact().Txn)
@@ -169,7 +170,8 @@ func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error)
 			return nil, nil, err
 		}
 	}
-	if b.sent = a.req.GetTransact().Messages; outcome != nil {
+	b.sent = a.req.GetTransact().Messages
+	if outcome != nil {
 		return &locuspb.Response{Result: &locuspb.Response_Call{Call: outcome.Result}}, writes, nil
 	}
 	return &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}, writes, nil
@@ -244,7 +246,8 @@ func (b *batch) checkPart(p *footprint.Part) (expires hlc.Timestamp, err error) 
 func (b *batch) changed(reads []*locuspb.Read, saw func(record)) (key []byte, err error) {
 	if first := reads[0]; len(first.End) == 0 {
 		r, _, err := b.view.get(first.Key)
-		if saw(r); !r.is(first) {
+		saw(r)
+		if !r.is(first) {
 			key = first.Key
 		}
 		return key, err
@@ -293,7 +296,9 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	n, keyBytes, endBytes := len(t.Reads)+len(t.Conditions), 0, 0
+	n := len(t.Reads) + len(t.Conditions)
+	keyBytes := 0
+	endBytes := 0
 	for _, r := range t.Reads {
 		if len(r.End) > 0 && bytes.Compare(r.Key, r.End) >= 0 {
 			return 0, &api.InvalidArgumentError{Reason: "a span that the transaction has read ends before it begins"}

@@ -108,7 +108,9 @@ func (r *Replica) transact(req *locuspb.Request, rider *Rider, size int, tl *tim
 		t.fail(&api.OverloadedError{What: "transactions of this node", RetryAfter: retryAfter})
 		return
 	}
-	t.since, t.until, t.pause = s.clock.Now(), s.opts.Monotonic()+maxLockWait, firstAttemptPause
+	t.since = s.clock.Now()
+	t.until = s.opts.Monotonic() + maxLockWait
+	t.pause = firstAttemptPause
 	r.transactions.Post(t.begin)
 }
 
@@ -235,7 +237,8 @@ func (a *try) locked(p *part, resp *locuspb.Response) {
 			invariant.Fail("range %s: the lock %x is granted twice to one request (T3)", a.r.id, p.id)
 		}
 		p.grant = grant
-		if a.waiting--; a.waiting == 0 {
+		a.waiting--
+		if a.waiting == 0 {
 			a.submit()
 		}
 	case code == api.CodeConflict || code == api.CodeConditionFailed || code == api.CodeDiskFull && a.req.Idempotency != nil:
@@ -362,7 +365,8 @@ func (a *try) submitted(resp *locuspb.Response) {
 	case a.commit != 0 && resp.Error != nil:
 		a.reply(resp) // the entry may still be accepted, so the locks are left to the log (rule T2)
 	case a.commit != 0:
-		if a.answer = resp; a.waiting > 0 {
+		a.answer = resp
+		if a.waiting > 0 {
 			a.timeline.Enter(timeline.Ranges)
 		}
 		a.acknowledge()

@@ -150,7 +150,8 @@ func (b *bank) commitHalf(writes string) (commit hlc.Timestamp) {
 func (b *bank) lockOf(age byte, wanted string) *locuspb.Request {
 	now := b.node(2).clock.Now()
 	q := &locuspb.LockRequest{Id: bytes.Repeat([]byte{age}, locks.IDLen), Anchor: key("a"), Clock: uint64(now)}
-	if q.Age = []byte{0, 0, age}; age >= young { // the age of a put is a timestamp
+	q.Age = []byte{0, 0, age}
+	if age >= young { // the age of a put is a timestamp
 		q.Age[0] = 0xff
 	}
 	for _, k := range strings.Fields(wanted) {

@@ -209,7 +209,8 @@ func TestT12Model(t *testing.T) {
 		m := withWrites(b.lock(byte(1+i), "n p q s"), writes)
 		note(hlc.Timestamp(m.Granted))
 		for _, w := range mutationsOf(writes) {
-			if k := string(w.Key[len(key("")):]); w.Delete {
+			k := string(w.Key[len(key("")):])
+			if w.Delete {
 				delete(now, k)
 			} else {
 				now[k] = string(w.Value)
@@ -239,14 +240,17 @@ func TestT12Model(t *testing.T) {
 						var all []string
 						for s := scan(from, "z"); ; {
 							op := s.GetScan()
-							s.Consistency, op.Reverse, op.MaxBytes = getAt("", st.at).Consistency, reverse, uint64(mode/2)
+							s.Consistency = getAt("", st.at).Consistency
+							op.Reverse = reverse
+							op.MaxBytes = uint64(mode / 2)
 							if limit > 0 {
 								op.Limit = uint64(limit - len(all))
 							}
 							p := b.do(n, b.rangeOf(from), s)
 							b.must(p.err())
 							resume := p.resp.GetScan().Resume
-							if all = append(all, p.records(t)...); len(resume) == 0 {
+							all = append(all, p.records(t)...)
+							if len(resume) == 0 {
 								break
 							} else if reverse {
 								op.Span.End = resume

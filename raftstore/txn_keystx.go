@@ -45,7 +45,8 @@ func (b *batch) callOnKeys(a *try, call *locuspb.CallRequest) (*locuspb.Response
 		parts = append(parts, p.Writes)
 	}
 	result, err := s.opts.Evaluator.Evaluate(call, tx)
-	if tx.closed = true; err != nil {
+	tx.closed = true
+	if err != nil {
 		return nil, nil, err
 	}
 	writes := make([][]entry.DataWrite, len(parts))
@@ -106,7 +107,10 @@ func (t *keysTx) write(w entry.DataWrite) error {
 		err = t.count(w)
 	}
 	if err == nil {
-		k.Value, k.Delete, k.Expires, k.written = bytes.Clone(w.Value), w.Delete, w.Expires, true
+		k.Value = bytes.Clone(w.Value)
+		k.Delete = w.Delete
+		k.Expires = w.Expires
+		k.written = true
 	}
 	return err
 }

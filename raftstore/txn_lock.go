@@ -84,7 +84,9 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 	}
 	// A repeated request gets the timestamp of the first. The store may be another one than the first time: then its
 	// sequencer has found the lock, and waits for it (rule T9).
-	answer.Granted, answer.Store, answer.Expires = uint64(held.Granted), uint64(b.q.r.store.opts.StoreID), uint64(expires)
+	answer.Granted = uint64(held.Granted)
+	answer.Store = uint64(b.q.r.store.opts.StoreID)
+	answer.Expires = uint64(expires)
 	return resp, nil
 }
 

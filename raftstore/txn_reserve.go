@@ -39,7 +39,10 @@ func txnOf(t *locuspb.Txn) (reserve.Txn, bool) {
 //
 // Tests: TestT17AReservationIsAdvice, TestT17ContendedKeysAreReserved.
 func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
-	s, q, key, ask := r.store, r.seq, req.GetGet().Key, req.GetGet().Reserve
+	s := r.store
+	q := r.seq
+	key := req.GetGet().Key
+	ask := req.GetGet().Reserve
 	busy := ask.Always || s.contended.Has(key)
 	if !busy && !ask.IfWritten || req.Consistency.GetLevel() != locuspb.ConsistencyLevel_LINEARIZABLE {
 		r.read(req, o.Arrived, o.Timeline, done)
@@ -107,7 +110,9 @@ func (r *Replica) answerTurn(req *locuspb.Request, o reserve.Outcome, waited tim
 
 // changeReservations executes a ReservationRequest.
 func (r *Replica) changeReservations(req *locuspb.Request, done func(*locuspb.Response)) {
-	q, m, st := r.seq, req.GetReservation(), r.snapshot()
+	q := r.seq
+	m := req.GetReservation()
+	st := r.snapshot()
 	txn, ok := txnOf(m.GetTxn())
 	err := r.checkCommand(&st, req.BoundsEpoch)
 	if !ok {

@@ -112,7 +112,9 @@ func (s *Store) runProcedure(r *Replica, req *locuspb.Request, run *taskRun, don
 // postponeTask stores the task of a run that was no attempt, and lets it wait at least until a timestamp.
 func (e jobEval) postponeTask(run *taskRun, until hlc.Timestamp) error {
 	if rec := e.dueNow(&run.dueRecord); rec != nil {
-		rec.Due, rec.Revision, rec.Body = max(rec.Due, until), rec.Revision+1, storefmt.MustMarshal(run.task)
+		rec.Due = max(rec.Due, until)
+		rec.Revision = rec.Revision + 1
+		rec.Body = storefmt.MustMarshal(run.task)
 		e.SetRecord(rec)
 	}
 	return nil

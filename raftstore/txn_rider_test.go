@@ -47,7 +47,9 @@ func newProcedureBank(t *testing.T, tune ...func(*Options)) *procedureBank {
 func (b *procedureBank) send(rider *Rider, writes string, sent ...*locuspb.Message) *pending {
 	p, n := &pending{}, b.leaseholder(testRange)
 	req := b.adding(writes, 1, "p")
-	req.Session, req.GetTransact().Outcome, req.GetTransact().Messages = nil, &locuspb.Outcome{}, sent
+	req.Session = nil
+	req.GetTransact().Outcome = &locuspb.Outcome{}
+	req.GetTransact().Messages = sent
 	req.RangeId, req.BoundsEpoch = uint64(testRange), n.replica(testRange).snapshot().desc.Epoch.Bounds
 	n.DoWith(req, RequestOptions{Rider: rider}, func(resp *locuspb.Response) { p.resp, p.calls = resp, p.calls+1 })
 	return p
@@ -263,7 +265,12 @@ func TestQ4TasksAndMessagesDoNotBlockEachOther(t *testing.T) {
 
 // Rule Q8: procedures in two ranges send each other many times more than the ranges can hold. All calls run, once.
 func TestQ8ChainsEndInFullRanges(t *testing.T) {
-	const limit, command, depth, fanOut = 64 << 10, 300 << 10, 7, 3
+	const (
+		limit   = 64 << 10
+		command = 300 << 10
+		depth   = 7
+		fanOut  = 3
+	)
 	full := make(map[ids.RangeID]bool)
 	b := newProcedureBank(t, func(o *Options) {
 		o.MaxHeldBytes, o.MaxCommandBytes = limit, command
@@ -286,7 +293,8 @@ func TestQ8ChainsEndInFullRanges(t *testing.T) {
 		n := b.leaseholder(id)
 		req := &locuspb.Request{RangeId: uint64(id), BoundsEpoch: task.Request.BoundsEpoch, Op: &locuspb.Request_Transact{Transact: commit}}
 		n.DoWith(req, RequestOptions{Rider: task.Rider(Ran{})}, func(resp *locuspb.Response) {
-			if call := task.Request.Session.String(); resp.Error == nil {
+			call := task.Request.Session.String()
+			if resp.Error == nil {
 				require.False(t, ran[call])
 				ran[call], pending = true, pending+len(commit.Messages)-1
 			}
@@ -297,12 +305,15 @@ func TestQ8ChainsEndInFullRanges(t *testing.T) {
 	}
 	for idle := 0; pending > 0; idle++ {
 		require.Less(t, idle, 100, "%d calls are stuck after %d", pending, len(ran))
-		before, attempts, ends := len(ran), b.attempts, b.ends
+		before := len(ran)
+		attempts := b.attempts
+		ends := b.ends
 		b.attempts, b.ends = nil, nil
 		for i, task := range attempts {
 			run(task, ends[i])
 		}
-		if b.tick(1); len(ran) > before {
+		b.tick(1)
+		if len(ran) > before {
 			idle = 0
 		}
 	}

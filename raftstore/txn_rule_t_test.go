@@ -465,7 +465,9 @@ func TestT10ReadsMindLocks(t *testing.T) {
 	b.commitHalf("a=5 p=15")
 	function, eventual := call("f", "p", ""), get("p")
 	function.GetCall().ReadOnly, eventual.Consistency = true, &locuspb.Consistency{Level: locuspb.ConsistencyLevel_EVENTUAL}
-	g, s, f := b.waits(b.at("p", get("p"))), b.waits(b.at("p", scan("m", "z"))), b.waits(b.at("p", function))
+	g := b.waits(b.at("p", get("p")))
+	s := b.waits(b.at("p", scan("m", "z")))
+	f := b.waits(b.at("p", function))
 	var viewed []byte
 	b.node(2).OpenView(participant, b.info(participant, 2).Descriptor.Epoch.Bounds, keys.KeySpan(key("p")), 0, func(v View, err error) {
 		b.must(err)
@@ -553,15 +555,21 @@ func TestT12ReadsAtATimestamp(t *testing.T) {
 	for _, reverse := range []bool{false, true} { // page by page
 		var all []string
 		for s := scan("m", "z"); ; {
-			s.Consistency, s.GetScan().MaxBytes, s.GetScan().Reverse = getAt("", commit).Consistency, 1, reverse
+			s.Consistency = getAt("", commit).Consistency
+			s.GetScan().MaxBytes = 1
+			s.GetScan().Reverse = reverse
 			p := b.ok(participant, s)
 			resume := p.resp.GetScan().Resume
-			if all = append(all, p.records(t)...); resume == nil {
+			all = append(all, p.records(t)...)
+			if resume == nil {
 				break
-			} else if span := s.GetScan().Span; reverse {
-				span.End = resume
 			} else {
-				span.Start = resume
+				span := s.GetScan().Span
+				if reverse {
+					span.End = resume
+				} else {
+					span.Start = resume
+				}
 			}
 		}
 		require.ElementsMatch(t, []string{"n=10", "o=1", "p=15", "r=10"}, all)

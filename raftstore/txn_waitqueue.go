@@ -198,7 +198,9 @@ func (q *sequencer) mayBlock(c *command) bool {
 
 // block queues a command that was stopped by ErrLocked.
 func (b *batch) block(c *command) {
-	q, a, w := b.q, &b.q.blocked, b.stopped
+	q := b.q
+	a := &b.q.blocked
+	w := b.stopped
 	if w.postponed {
 		b.postpone(c)
 		return
@@ -208,7 +210,8 @@ func (b *batch) block(c *command) {
 		return
 	}
 	w.began = q.r.store.opts.Monotonic()
-	if w.since = w.began; c.wait != nil && !c.wait.postponed {
+	w.since = w.began
+	if c.wait != nil && !c.wait.postponed {
 		w.since = c.wait.since
 	}
 	if c.wait != nil {
@@ -219,7 +222,8 @@ func (b *batch) block(c *command) {
 	c.wait = &w
 	c.timeline.Enter(timeline.LockWait)
 	a.waiting, a.bytes = append(a.waiting, c), a.bytes+c.bytes
-	if a.length.Add(1); c.backlog {
+	a.length.Add(1)
+	if c.backlog {
 		a.backlog, a.backlogBytes = a.backlog+1, a.backlogBytes+c.bytes
 	}
 	if limit := patience(c.req); limit < maxLockWait { // the next tick may be too late

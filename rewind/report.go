@@ -59,7 +59,8 @@ type ledger struct {
 func (l *ledger) count(c *change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch r := &l.report; {
+	r := &l.report
+	switch {
 	case c.refusal != nil:
 		r.Refused++
 		if len(r.Problems) < maxProblems && !slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Err == c.refusal }) {

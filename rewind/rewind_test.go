@@ -130,7 +130,9 @@ func TestLayouts(t *testing.T) {
 			o.OnlyMissing = true
 			require.Equal(w, "back=302 kept=2 unchanged=1", summary(w.apply(o)), name)
 			want := maps.Clone(old)
-			want["b/changed"], want["b/new"], want["c/1"] = "new", "", "new"
+			want["b/changed"] = "new"
+			want["b/new"] = ""
+			want["c/1"] = "new"
 			delete(want, "a/1")
 			require.Equal(w, want, w.records(ks))
 
@@ -274,7 +276,8 @@ func (f *faulty) Scan(ctx context.Context, part client.RangeInfo) iter.Seq2[clie
 	return func(yield func(client.Item, error) bool) {
 		n := 0
 		for item, err := range f.snapshot.Scan(ctx, f.snapshot.RangeSpan(part)) {
-			if n++; n == 3 && f.err != nil {
+			n++
+			if n == 3 && f.err != nil {
 				err, f.err = f.err, nil
 			}
 			if !yield(item, err) || err != nil {

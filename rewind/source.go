@@ -94,7 +94,8 @@ func (r *run) scan(ctx context.Context, s Source, part client.RangeInfo) iter.Se
 					}
 					return last != nil, err
 				}
-				if last = append(last[:0], item.Key...); !yield(item, nil) {
+				last = append(last[:0], item.Key...)
+				if !yield(item, nil) {
 					break
 				}
 			}

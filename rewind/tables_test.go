@@ -151,7 +151,9 @@ func TestMoreConflictsThanFit(t *testing.T) {
 func TestPartitionedTables(t *testing.T) {
 	inWorld(t, func(w world) {
 		both := append(emails(0, "a"), user{"zeta", 0, "z", "Rome"})
-		people, guests, gone := w.users("box:people", byEmail, byCity), w.users("box:guests", byCity), w.users("box:gone")
+		people := w.users("box:people", byEmail, byCity)
+		guests := w.users("box:guests", byCity)
+		gone := w.users("box:gone")
 		for _, u := range []users{people, guests, gone} {
 			u.replace(both...)
 		}

@@ -61,13 +61,15 @@ func (s *locusService) EndActivity(ctx context.Context, req *locuspb.EndActivity
 	}
 	resp, order := &locuspb.EndActivityResponse{}, &locuspb.EndActivityRequest{By: holder.Owner}
 	for _, a := range found.Activities {
-		if resp.Ended = append(resp.Ended, a.Id); a.Kind != api.ActivityHold {
+		resp.Ended = append(resp.Ended, a.Id)
+		if a.Kind != api.ActivityHold {
 			order.Ids = append(order.Ids, a.Id)
 		} else if _, err := s.Release(ctx, &locuspb.ReleaseRequest{Id: activity.HoldOf(a.Id)}); err != nil {
 			return nil, err
 		}
 	}
-	if resp.Silent = found.Silent; len(order.Ids) > 0 {
+	resp.Silent = found.Silent
+	if len(order.Ids) > 0 {
 		_, silent := askOthers(ctx, s.n, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.EndActivityResponse, error) {
 			return c.EndActivity(ctx, order)
 		})

@@ -314,7 +314,9 @@ func (n *node) self() *locuspb.NodeInfo {
 		info.GossipAddress = n.gossip.Address()
 	}
 	d := n.disk.State()
-	info.CapacityBytes, info.AvailableBytes, info.UsedBytes = d.Capacity, d.Available, n.usedBytes()
+	info.CapacityBytes = d.Capacity
+	info.AvailableBytes = d.Available
+	info.UsedBytes = n.usedBytes()
 	info.MinFreeBytes, info.NearlyFull = d.Limit, d.NearlyFull
 	info.Requests, info.OldTransactions = n.loads.Requests(), n.views.OldTransactions()
 	if n.store != nil {

@@ -121,7 +121,9 @@ func dialOptions(t testing.TB, creds credentials.TransportCredentials) []grpc.Di
 // listenAt makes a node listen at a reserved address. The kernel chooses its other ports, because the default ones, which
 // are derived from the address, may be in use.
 func listenAt(o *Options, address string) {
-	o.Listen, o.GossipListen, o.HTTPListen = address, testflag.AnyPort, testflag.AnyPort
+	o.Listen = address
+	o.GossipListen = testflag.AnyPort
+	o.HTTPListen = testflag.AnyPort
 }
 
 type testWriter struct{ t testing.TB }
@@ -237,7 +239,9 @@ func (c *testClient) once(via *node, key []byte, req *locuspb.Request) (*locuspb
 			address = n.Address
 		}
 	}
-	req.Id, req.RangeId, req.BoundsEpoch = 1, route.Descriptor_.RangeId, route.Descriptor_.BoundsEpoch
+	req.Id = 1
+	req.RangeId = route.Descriptor_.RangeId
+	req.BoundsEpoch = route.Descriptor_.BoundsEpoch
 	stream, err := locuspb.NewLocusClient(c.conn(address)).Batch(ctx)
 	if err != nil {
 		return nil, err

@@ -26,7 +26,8 @@ func TestContentionMetrics(t *testing.T) {
 		key, runs := []byte("k"), 0
 		_, err := c.db.Transact(ctx, func(tx *client.Tx) (err error) {
 			_, _ = tx.GetForUpdate(c.home.Key(key))
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				_, err = c.home.Put(ctx, key, nil)
 			}
 			tx.Put(c.home.Key(key), nil)

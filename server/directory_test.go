@@ -76,7 +76,9 @@ func TestPortInUseTouchesNoData(t *testing.T) {
 		defer l.Close()
 		for _, set := range []func(*Options){
 			func(o *Options) {
-				o.Listen, o.GossipListen, o.HTTPListen = l.Addr().String(), "127.0.0.1:0", "127.0.0.1:0"
+				o.Listen = l.Addr().String()
+				o.GossipListen = "127.0.0.1:0"
+				o.HTTPListen = "127.0.0.1:0"
 			},
 			func(o *Options) { o.HTTPListen = l.Addr().String() },
 			func(o *Options) { o.GossipListen = l.Addr().String() },

@@ -58,7 +58,10 @@ func TestFrontendPermissions(t *testing.T) {
 		f := &frontends{ca: newAuthority(t, dir, "ca"), tokens: map[string]string{}}
 		f.root = f.ca.issue(t, dir, "root", clientOnly, nameless)
 		o := secureOptions(t, filepath.Join(dir, "n"), f.ca.issue(t, dir, "node", alsoNamed("node.test")))
-		o.exposedHTTP, o.TLSNodeName, o.RedisListen, o.AuditLog = true, "node.test", "127.0.0.1:0", filepath.Join(dir, "audit")
+		o.exposedHTTP = true
+		o.TLSNodeName = "node.test"
+		o.RedisListen = "127.0.0.1:0"
+		o.AuditLog = filepath.Join(dir, "audit")
 		var err error
 		o.Functions, err = udf.NewRegistry(
 			udf.ReadWrite("peek", func(_ context.Context, tx udf.Tx, _ any) (bool, error) {
@@ -268,7 +271,9 @@ func (f *frontends) testCommands(t *testing.T) {
 				require.Equal(t, "+OK", root.do("SET d 1"))
 				require.Regexp(t, "^:", root.do("DEL x y"))
 			}
-			c, want, answer := f.redis(t, nil), "-NOAUTH", ""
+			c := f.redis(t, nil)
+			want := "-NOAUTH"
+			answer := ""
 			if user != "stranger" {
 				want = "-NOPERM"
 				require.Equal(t, "+OK", c.do("AUTH "+f.tokens[user]))

@@ -127,7 +127,8 @@ func TestRunsThroughFaults(t *testing.T) {
 		progress := func(last *client.Progress) client.RunOption {
 			once := sync.OnceFunc(func() { begun.Add(1) })
 			return client.OnProgress(func(p client.Progress) {
-				if *last = p; p.Records > 0 {
+				*last = p
+				if p.Records > 0 {
 					once()
 				}
 			})

@@ -16,7 +16,13 @@ func versionGuest(v byte) []byte {
 // spinningGuest returns a module with the procedure spin, which returns "s" after ten million turns of a loop for each
 // byte of its argument.
 func spinningGuest() []byte {
-	const get, set, tee, length, i32 = 0x20, 0x21, 0x22, 2, 0x41
+	const (
+		get    = 0x20
+		set    = 0x21
+		tee    = 0x22
+		length = 2
+		i32    = 0x41
+	)
 	return guestOf("locus 1\nfunction spin procedure raw\nkeyspace default\n", slices.Concat(
 		[]byte{get, length, i32}, sleb(10_000_000), []byte{0x6c, set, length}, // i32.mul
 		[]byte{0x03, 0x40, get, length, i32, 1, 0x6b, tee, length, i32, 0, 0x4a, 0x0d, 0, 0x0b}, // loop: i32.sub, i32.gt_s, br_if
@@ -26,14 +32,20 @@ func spinningGuest() []byte {
 // guestOf returns a module like that of versionGuest, whose calls first execute prelude.
 func guestOf(manifest string, prelude []byte, v byte) []byte {
 	const (
-		manifestAt, outputAt, accumulatorAt, bufferAt = 16, 1024, 4096, 0x10000
-		i, l                                          = 0x7f, 0x7e
+		manifestAt    = 16
+		outputAt      = 1024
+		accumulatorAt = 4096
+		bufferAt      = 0x10000
+		i, l          = 0x7f, 0x7e
 	)
 	i32 := func(n int64) []byte { return append([]byte{0x41}, sleb(n)...) }
 	at := func(ptr, n int64) []byte { return append([]byte{0x42}, sleb(ptr<<32|n)...) }
 	code := func(parts ...[]byte) []byte { return slices.Concat(parts...) }
 	get := func(local byte) []byte { return []byte{0x20, local} }
-	load, store, store8, add := []byte{0x28, 2, 0}, []byte{0x36, 2, 0}, []byte{0x3a, 0, 0}, []byte{0x6a}
+	load := []byte{0x28, 2, 0}
+	store := []byte{0x36, 2, 0}
+	store8 := []byte{0x3a, 0, 0}
+	add := []byte{0x6a}
 	// The accumulator's length is the number at address 0.
 	length := code(i32(0), load)
 	end := code(i32(accumulatorAt), length, add)
@@ -57,7 +69,10 @@ func guestOf(manifest string, prelude []byte, v byte) []byte {
 	}
 	counted := func(n int) []byte { return binary.AppendUvarint(nil, uint64(n)) }
 	sized := func(b []byte) []byte { return append(counted(len(b)), b...) }
-	types, indices, exports, codes := counted(len(funcs)), counted(len(funcs)), counted(len(funcs)+1), counted(len(funcs))
+	types := counted(len(funcs))
+	indices := counted(len(funcs))
+	exports := counted(len(funcs) + 1)
+	codes := counted(len(funcs))
 	for n, f := range funcs {
 		types = append(append(append(types, 0x60), sized(f.params)...), sized(f.results)...)
 		indices = append(indices, byte(n))

@@ -35,7 +35,9 @@ const (
 
 // secure makes an HTTP server fit for a network, and returns the listener that it has to serve.
 func secure(c *certs.Certificate, s *http.Server, l net.Listener, log *slog.Logger) net.Listener {
-	s.MaxHeaderBytes, s.IdleTimeout, s.ErrorLog = maxHeader, maxIdle, httpLog(log)
+	s.MaxHeaderBytes = maxHeader
+	s.IdleTimeout = maxIdle
+	s.ErrorLog = httpLog(log)
 	s.DisableGeneralOptionsHandler = true // it would answer strangers, and keep their connections
 	unknown := &strangers{max: maxStrangers}
 	s.ConnState = unknown.observe
@@ -69,7 +71,8 @@ func (s *strangers) observe(c net.Conn, state http.ConnState) {
 		if s.places == nil {
 			s.places = make(map[net.Conn]*list.Element)
 		}
-		if s.places[c] = s.byAge.PushBack(c); len(s.places) > s.max {
+		s.places[c] = s.byAge.PushBack(c)
+		if len(s.places) > s.max {
 			oldest = s.byAge.Front().Value.(net.Conn)
 			s.remove(oldest)
 		}

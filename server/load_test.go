@@ -61,7 +61,9 @@ func TestRangesSplitByLoad(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, 3, func(o *Options) {
-			o.MaxRangeRequests, o.loadSampling, o.loadMinBusy = 20, 1, 2*time.Second
+			o.MaxRangeRequests = 20
+			o.loadSampling = 1
+			o.loadMinBusy = 2 * time.Second
 		})
 		client := newTestClient(t, c.nodes)
 		eventually(t, "three replicas of everything", func() bool {

@@ -60,7 +60,9 @@ func measureCost(b *testing.B, value []byte, request func(key []byte) *locuspb.R
 		for i := range frame {
 			sent++
 			req := request(defaultLayout.Encode(fmt.Append(nil, sent%costRecords)))
-			req.Id, req.RangeId, req.BoundsEpoch = uint64(i), uint64(info.Descriptor.ID), info.Descriptor.Epoch.Bounds
+			req.Id = uint64(i)
+			req.RangeId = uint64(info.Descriptor.ID)
+			req.BoundsEpoch = info.Descriptor.Epoch.Bounds
 			if req.GetWrite() != nil {
 				req.Session = c.sess.Begin()
 			}

@@ -114,7 +114,9 @@ func TestStuckTransactionIsShown(t *testing.T) {
 			got := parts[0]
 			require.Greater(t, got.Age, views.OldTransactionAge)
 			// A new placement driver knows nothing of a range whose only replica is down.
-			got.Age, got.AnchorRange, got.Range = 0, cmp.Or(got.AnchorRange, from.ID), cmp.Or(got.Range, to.ID)
+			got.Age = 0
+			got.AnchorRange = cmp.Or(got.AnchorRange, from.ID)
+			got.Range = cmp.Or(got.Range, to.ID)
 			require.Equal(t, want, got)
 		}
 		requirePart(l.Undelivered)

@@ -182,7 +182,8 @@ func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKe
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("keyspace name %q is reserved for internal use", req.Name)}
 	}
 	if caller := authorize.CallerOf(ctx); caller != nil { // only a node is believed when it names somebody
-		if req.Creator = caller.Name(); caller.RequireAdmin() == nil {
+		req.Creator = caller.Name()
+		if caller.RequireAdmin() == nil {
 			req.Creator = ""
 		}
 	}

@@ -187,7 +187,8 @@ func collectPuts(changes iter.Seq2[client.Change, error], to chan<- client.Chang
 			return
 		}
 		if bytes.HasSuffix(c.Key, []byte("/k")) {
-			if to <- c; n == 1 {
+			to <- c
+			if n == 1 {
 				return
 			}
 			n--

@@ -119,7 +119,11 @@ func takeSample(n *node) *sample {
 		auth: n.authority.Stats(), procedures: n.procedures.Stats(), subscribed: n.subscribed,
 	}
 	t := n.replicaCounter.Totals(n.store)
-	s.replicas, s.leases, s.leaderless, s.deadTasks, s.sessions = t.Replicas, t.Leases, t.Leaderless, t.DeadTasks, t.Sessions
+	s.replicas = t.Replicas
+	s.leases = t.Leases
+	s.leaderless = t.Leaderless
+	s.deadTasks = t.DeadTasks
+	s.sessions = t.Sessions
 	s.held.count, s.held.age = n.store.Held()
 	s.history = n.store.HistoryAge()
 	if d, err := n.driverHost.Driver(); err == nil {

@@ -172,7 +172,10 @@ func TestASinkOfAReplacedKeyspace(t *testing.T) {
 		db := openClient(t, []*node{n})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
-		ks, job, got, done := filledKeyspace(t, db, "u", "0"), db.Job("crm"), make(channelReceiver, 100), make(chan error, 1)
+		ks := filledKeyspace(t, db, "u", "0")
+		job := db.Job("crm")
+		got := make(channelReceiver, 100)
+		done := make(chan error, 1)
 		span := ks.Prefix([]byte("a"))
 		replace := func(value string) {
 			filledKeyspace(t, db, "restored-u", value)

@@ -55,7 +55,8 @@ func randomAccesses(ctx context.Context, tx txn.Tx, s script) (string, error) {
 	see(udf.CallInfo(ctx).Key, nil)
 	var access func(depth int)
 	access = func(depth int) { // it ignores errors, which fail the run all the same
-		switch k := key(); r.IntN(9) {
+		k := key()
+		switch r.IntN(9) {
 		case 0:
 			value, found, _ := tx.Get(keyspace(), k)
 			see(fmt.Append(nil, found), value)
@@ -94,7 +95,8 @@ func randomAccesses(ctx context.Context, tx txn.Tx, s script) (string, error) {
 			}
 			span.Limit, span.Reverse = []int{0, 0, -1, 1, 3, 40}[r.IntN(6)], r.IntN(2) == 0
 			for record := range tx.Scan(keyspace(), span) {
-				if see(record.Key, record.Value); depth == 0 && r.IntN(15) == 0 {
+				see(record.Key, record.Value)
+				if depth == 0 && r.IntN(15) == 0 {
 					access(1)
 				}
 				if rarely() {
@@ -115,7 +117,8 @@ func randomAccesses(ctx context.Context, tx txn.Tx, s script) (string, error) {
 		}
 	}
 	udf.Logf(ctx, "seed %d", s.Seed)
-	switch sum := crc32.ChecksumIEEE([]byte(seen.String())); r.IntN(30) {
+	sum := crc32.ChecksumIEEE([]byte(seen.String()))
+	switch r.IntN(30) {
 	case 0:
 		return "", udf.Error(1, fmt.Sprint(sum))
 	case 1:
@@ -140,7 +143,9 @@ func TestT29BothPathsAgree(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, db := startWithFunctions(t, 1, declare(udf.Procedure("p", randomAccesses,
 				udf.Keyspaces("ordered", "hashed", "missing"), udf.ReadKeyspaces("default"))))
-			ctx, f, group := t.Context(), client.NewFunc[script, string]("p"), client.GroupRule{Delimiter: '/', Depth: 1}
+			ctx := t.Context()
+			f := client.NewFunc[script, string]("p")
+			group := client.GroupRule{Delimiter: '/', Depth: 1}
 			require.NoError(t, db.CreateKeyspace(ctx, "ordered", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("a/"), []byte("m")}}))
 			require.NoError(t, db.CreateKeyspace(ctx, "hashed", client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 4, Group: group}))
 			for _, name := range []string{"ordered", "hashed"} {
@@ -269,7 +274,8 @@ func TestT28CallsOnBothPathsCommitOnce(t *testing.T) {
 		call := func(id client.RequestID, keyspace string) error {
 			sum, err := client.NewFunc[string, string]("p").Call(ctx, ks.Home([]byte("k")), keyspace, client.WithRequestID(id))
 			var n int
-			if _, _ = fmt.Sscan(sum, &n); err != nil || n >= len(results) {
+			_, _ = fmt.Sscan(sum, &n)
+			if err != nil || n >= len(results) {
 				return fmt.Errorf("sum %d: %v", n, err)
 			}
 			if other := results[n].Swap(&id); other != nil && *other != id {

@@ -93,7 +93,9 @@ func TestProceduresCommitOnce(t *testing.T) {
 			used  []client.CallOption
 		)
 		for _, event := range []func(){move, split, move} {
-			id, running, resume := c.newID(), make(chan struct{}), make(chan struct{})
+			id := c.newID()
+			running := make(chan struct{})
+			resume := make(chan struct{})
 			var runs atomic.Int32
 			calls.Go(func() error {
 				_, err := c.call(ctx, func(tx txn.Tx) (string, error) {
@@ -331,7 +333,9 @@ func TestBackgroundProceduresNeedAClusterVersion(t *testing.T) {
 		functions, err := udf.NewRegistry(nothing, send)
 		require.NoError(t, err)
 		db := openClient(t, startCluster(t, 1, func(o *Options) { o.supports, o.Functions = version.Applications-1, functions }).nodes())
-		ctx, ks, f := t.Context(), db.Keyspace("default"), client.NewFunc[any, bool]("nothing")
+		ctx := t.Context()
+		ks := db.Keyspace("default")
+		f := client.NewFunc[any, bool]("nothing")
 		_, task := f.Later(ctx, ks.Home([]byte("k")), nil)
 		_, job := f.Apply(ctx, ks.All(), nil)
 		_, trigger := db.CreateTrigger(ctx, "t", client.Trigger{On: ks.All(), Run: "nothing"})

@@ -140,7 +140,9 @@ func (n *processNode) start(supports version.Number, killAt string) {
 		n.p.Listen = testflag.ReservePort(n.t) // a port that the kernel chose could be taken while the node is down
 	}
 	n.t.Helper()
-	n.p.Supports, n.p.KillAt, n.p.Join = supports, killAt, nil
+	n.p.Supports = supports
+	n.p.KillAt = killAt
+	n.p.Join = nil
 	for _, other := range *n.cluster {
 		if other != n && other.p.Listen != anyPort {
 			n.p.Join = append(n.p.Join, other.p.Listen)

@@ -24,7 +24,8 @@ type lookup func(ctx context.Context, host string) ([]net.IP, error)
 // and so could the address that a library finds for the name. The address to advertise keeps its name, because
 // certificates are issued for it.
 func (o Options) resolve(ctx context.Context) (Options, error) {
-	if o.machine = machine.From(ctx); o.lookup == nil {
+	o.machine = machine.From(ctx)
+	if o.lookup == nil {
 		o.lookup = o.machine.LookupIP
 	}
 	names := make(map[string][]net.IP)

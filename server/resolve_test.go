@@ -110,7 +110,8 @@ func TestResolveNewPod(t *testing.T) {
 	asked := 0
 	o := Options{Insecure: true, Advertise: "localhost", Join: []string{DefaultListen}}
 	o.lookup = func(context.Context, string) ([]net.IP, error) {
-		if asked++; asked == 1 {
+		asked++
+		if asked == 1 {
 			return nil, errors.New("no such host")
 		}
 		return []net.IP{net.ParseIP("127.0.0.2")}, nil

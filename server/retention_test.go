@@ -27,7 +27,9 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 		full := map[string]*atomic.Bool{} // by data directory
 		c := startCluster(t, 3, func(o *Options) {
 			f := &atomic.Bool{}
-			full[o.Data], o.MinFreeBytes, o.Retention = f, 1000, 4*time.Second
+			full[o.Data] = f
+			o.MinFreeBytes = 1000
+			o.Retention = 4 * time.Second
 			o.fileSystem = func() (uint64, uint64, error) {
 				if f.Load() {
 					return 10_000, 999, nil

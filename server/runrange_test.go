@@ -290,7 +290,9 @@ func TestNewest(t *testing.T) {
 		require.NotEmpty(t, first.Resume)
 		require.LessOrEqual(t, first.Timestamp, uint64(state().Closed))
 		put(ks.Put(ctx, []byte("m"), []byte("later")))
-		req.Timestamp, req.WorkBytes, req.Span.Start = first.Timestamp, 0, first.Resume
+		req.Timestamp = first.Timestamp
+		req.WorkBytes = 0
+		req.Span.Start = first.Resume
 		rest := n.runner.Run(ctx, req)
 		require.Nil(t, rest.Error)
 		require.Equal(t, first.Timestamp, rest.Timestamp)

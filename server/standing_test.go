@@ -49,7 +49,11 @@ func (e *eventsTest) outdate() {
 func TestY4AGapPausesATrigger(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		e := newEventsTest(t, 1, func(o *Options) { o.Retention, o.unreadKept, o.checkpointTicks = time.Second, time.Second, 1 })
+		e := newEventsTest(t, 1, func(o *Options) {
+			o.Retention = time.Second
+			o.unreadKept = time.Second
+			o.checkpointTicks = 1
+		})
 		from := map[string]client.FuncOption{"a": client.FromNow(), "b": client.FromExisting()}
 		jobs := make(map[string]*client.Job)
 		for group := range from {

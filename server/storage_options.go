@@ -111,7 +111,9 @@ func engineTuning(capacity uint64, largestTable int64, stagger int) engine.Tunin
 		t.Level0Tables = 3 + stagger%3
 		return t
 	}
-	t.Level0Tables, t.BaseMemTables, t.TableBytes = 9+stagger, 16, min(8<<20, largestTable)
+	t.Level0Tables = 9 + stagger
+	t.BaseMemTables = 16
+	t.TableBytes = min(8<<20, largestTable)
 	for t.TableBytes < largestTable && uint64(t.TableBytes)*tables < capacity {
 		t.TableBytes *= 2
 	}

@@ -186,7 +186,8 @@ func TestSlowReader(t *testing.T) {
 		for b, err := range client.NewRangeFunc[[]byte, []byte]("big", client.Raw).Stream(ctx, ks.All(), nil) {
 			require.NoError(t, err)
 			require.Len(t, b, 1<<20)
-			if got++; got == 1 {
+			got++
+			if got == 1 {
 				// Three ranges may have two pages each, one page is being sent, and the flow-control window holds 4 MiB.
 				// A node that makes more has not noticed that nobody reads. The loop ends when no more are made.
 				for before := int64(-1); before != made.Load(); time.Sleep(100 * time.Millisecond) {

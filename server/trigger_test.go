@@ -346,7 +346,8 @@ func TestWindowsByCommitTime(t *testing.T) {
 			require.Contains(t, want, string(c.Key))
 			require.Equal(t, want[string(c.Key)], result.N, "%s", c.Key)
 			require.False(t, c.Timestamp.Time().Before(result.End))
-			if delete(want, string(c.Key)); len(want) == 0 {
+			delete(want, string(c.Key))
+			if len(want) == 0 {
 				break
 			}
 		}

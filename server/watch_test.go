@@ -94,7 +94,9 @@ func TestWatchAcrossSplitsTransfersAndARestart(t *testing.T) {
 		})
 		w := startWatch(t, ks, ks.All())
 		position := w.Position()
-		want, got, resumed := map[string][]client.Timestamp{}, map[string][]client.Timestamp{}, map[string][]client.Timestamp{}
+		want := map[string][]client.Timestamp{}
+		got := map[string][]client.Timestamp{}
+		resumed := map[string][]client.Timestamp{}
 		victim := c.nodes()[2]
 		events := []func(){
 			func() { _, err := ks.Split(ctx, []byte("c")); require.NoError(t, err) },

@@ -30,7 +30,8 @@ func ParseSecrets(text string) (Secrets, error) {
 		}
 		for word := range strings.FieldsSeq(line) {
 			key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimPrefix(word, "whsec_"), "="))
-			switch n := len(s.keys) + 1; {
+			n := len(s.keys) + 1
+			switch {
 			case err != nil:
 				return Secrets{}, fmt.Errorf("signing secret %d is not whsec_ followed by base64", n)
 			case len(key) < minSecretBytes || len(key) > maxSecretBytes:

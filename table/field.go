@@ -96,7 +96,9 @@ func findMember(t reflect.Type, name string) []int {
 		var next []embedded
 		for _, e := range level {
 			for f := range e.typ.Fields() {
-				tag, path, inner := f.Tag.Get("json"), slices.Concat(e.path, f.Index), f.Type
+				tag := f.Tag.Get("json")
+				path := slices.Concat(e.path, f.Index)
+				inner := f.Type
 				tagged, _, _ := strings.Cut(tag, ",")
 				if inner.Kind() == reflect.Pointer {
 					inner = inner.Elem()

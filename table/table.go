@@ -96,7 +96,8 @@ func declareFields(spec *tables.Spec, record reflect.Type, names []string) (fiel
 		if err != nil {
 			return nil, err
 		}
-		if fields = append(fields, f.Field); f.opaque && !slices.Contains(spec.Opaque, name) {
+		fields = append(fields, f.Field)
+		if f.opaque && !slices.Contains(spec.Opaque, name) {
 			spec.Opaque = append(spec.Opaque, name)
 		}
 	}

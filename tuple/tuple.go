@@ -151,7 +151,8 @@ func orderedBits(f float64) uint64 {
 
 func appendEscaped[S string | []byte](b []byte, s S) []byte {
 	for i := range len(s) {
-		if b = append(b, s[i]); s[i] == 0 {
+		b = append(b, s[i])
+		if s[i] == 0 {
 			b = append(b, markZero)
 		}
 	}

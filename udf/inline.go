@@ -13,7 +13,8 @@ import "errors"
 // wait for anything but its transaction. WebAssembly procedures need no declaration, because their fuel bounds them.
 func Inline(f Function) Function {
 	n := *f.native()
-	if n.inline = true; n.kind != KindProcedure {
+	n.inline = true
+	if n.kind != KindProcedure {
 		n.refuse("Inline", errors.New("only a procedure can be inline"))
 	}
 	return &n

@@ -134,7 +134,9 @@ func init() { guest.Procedure("add-to-all", addToAll, guest.Keyspaces("a")) }
 func TestProcedureIsPortable(t *testing.T) {
 	h := guesttest.New(nil)
 	a := h.Keyspace("a")
-	a["k1"], a["k2"], a["other"] = "1", "2", "text"
+	a["k1"] = "1"
+	a["k2"] = "2"
+	a["other"] = "text"
 	result, err := h.Call("add-to-all", "k", "10")
 	require.NoError(t, err)
 	require.Equal(t, "2", result)

@@ -7,7 +7,8 @@ package udf
 // nearly full disk, which refuses other puts, takes those of upkeep at a limited rate.
 func WithUpkeep(f Function, is func(arg []byte) bool) Function {
 	n := *f.native()
-	if n.upkeep = is; is == nil {
+	n.upkeep = is
+	if is == nil {
 		n.upkeep = func([]byte) bool { return true }
 	}
 	return &n

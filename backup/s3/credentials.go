@@ -116,6 +116,8 @@ func (s settings) assume(r *role) (*credentials.Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.server, r.region, r.session = at.String(), cmp.Or(s.region(), "us-east-1"), cmp.Or(r.session, "locus-backup")
+	r.server = at.String()
+	r.region = cmp.Or(s.region(), "us-east-1")
+	r.session = cmp.Or(r.session, "locus-backup")
 	return credentials.New(r), nil
 }

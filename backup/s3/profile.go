@@ -31,7 +31,8 @@ func readSharedFile(variable, name string) (*ini.File, error) {
 	path := os.Getenv(variable)
 	if path == "" {
 		home, err := os.UserHomeDir()
-		if path = filepath.Join(home, ".aws", name); err == nil {
+		path = filepath.Join(home, ".aws", name)
+		if err == nil {
 			_, err = os.Stat(path)
 		}
 		if err != nil { // a service may have no home, or no access to it

@@ -41,7 +41,9 @@ func (a *amazon) RoundTrip(r *http.Request) (*http.Response, error) {
 	a.hosts = append(a.hosts, r.URL.Host)
 	a.mu.Unlock()
 	r = r.Clone(r.Context())
-	r.Host, r.URL.Scheme, r.URL.Host = r.URL.Host, a.local.Scheme, a.local.Host
+	r.Host = r.URL.Host
+	r.URL.Scheme = a.local.Scheme
+	r.URL.Host = a.local.Host
 	return a.next.RoundTrip(r)
 }
 
@@ -72,7 +74,11 @@ func (a *amazon) called() (hosts []string) {
 
 // TestAmazonHosts: private DNS and lists of allowed hosts cover only the names that the AWS CLI calls.
 func TestAmazonHosts(t *testing.T) {
-	const region, plain, dual = "AWS_REGION=eu-west-1", "s3.eu-west-1.amazonaws.com", "s3.dualstack.eu-west-1.amazonaws.com"
+	const (
+		region = "AWS_REGION=eu-west-1"
+		plain  = "s3.eu-west-1.amazonaws.com"
+		dual   = "s3.dualstack.eu-west-1.amazonaws.com"
+	)
 	for name, c := range map[string]struct{ settings, want []string }{
 		"region":                 {[]string{"", region}, []string{plain}},
 		"region of the profile":  {[]string{"region = eu-west-1"}, []string{plain}},

@@ -40,7 +40,10 @@ func putsBesideLoops(b *testing.B, function string, module []byte, writers int) 
 		callers[i] = open(b, c)
 	}
 	o := load.Defaults()
-	o.Workload, o.Clients, o.Warmup, o.Duration = "put", writers, 0, 5*time.Second
+	o.Workload = "put"
+	o.Clients = writers
+	o.Warmup = 0
+	o.Duration = 5 * time.Second
 	ks, f := db.Keyspace("default"), figures{}
 	for b.Loop() {
 		alone := underLoad(b, ks, o)

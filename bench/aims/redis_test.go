@@ -24,7 +24,9 @@ import (
 func BenchmarkRedis(b *testing.B) {
 	redis := startRedis(b)
 	db, c := start(b, 1, "--redis-listen", "127.0.0.1:0")
-	ks, o, f := db.Keyspace("default"), load.Defaults(), figures{}
+	ks := db.Keyspace("default")
+	o := load.Defaults()
+	f := figures{}
 	o.Warmup, o.Duration = 0, 2*time.Second
 	require.NoError(b, locusload.Fill(b.Context(), ks, o, nil))
 	for b.Loop() {

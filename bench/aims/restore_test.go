@@ -27,9 +27,13 @@ var restoredRecords = flag.Int("aims.records", 3_000_000, "how many records of 1
 func BenchmarkFollow(b *testing.B) {
 	db, c := start(b, 3, noLoadSplits)
 	require.NoError(b, db.CreateKeyspace(b.Context(), "records", client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 12}))
-	ks, f, repository := db.Keyspace("records"), figures{}, filepath.Join(b.TempDir(), "backups")
+	ks := db.Keyspace("records")
+	f := figures{}
+	repository := filepath.Join(b.TempDir(), "backups")
 	fastest := load.Defaults()
-	fastest.Workload, fastest.Clients, fastest.Duration = "put", 256, 15*time.Second
+	fastest.Workload = "put"
+	fastest.Clients = 256
+	fastest.Duration = 15 * time.Second
 	paced := fastest
 	paced.Rate = 5000
 	for b.Loop() {

@@ -88,7 +88,8 @@ func repeat(b *testing.B, goroutines, n int, steps ...func() error) {
 			}
 		})
 	}
-	if wg.Wait(); b.Failed() {
+	wg.Wait()
+	if b.Failed() {
 		b.FailNow()
 	}
 }

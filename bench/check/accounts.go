@@ -170,7 +170,8 @@ func (w *worker) transferByPuts(ctx context.Context, accounts []place, amount in
 			if err != nil {
 				return err
 			}
-			if n += amount; i == 0 {
+			n += amount
+			if i == 0 {
 				n -= amount * len(accounts)
 			}
 			if n < 0 {
@@ -225,7 +226,8 @@ func (w *worker) readBank(ctx context.Context, b bank, found map[place]string, r
 // likely to see half of it.
 func (w *worker) someTimestamp(ctx context.Context, rng *rand.Rand) (at client.Timestamp, which string, err error) {
 	t := w.load.transactions
-	switch newest := client.Timestamp(t.newest.Load()); rng.IntN(5) {
+	newest := client.Timestamp(t.newest.Load())
+	switch rng.IntN(5) {
 	case 0:
 		return newest, "that of a transfer", nil
 	case 1:

@@ -60,7 +60,8 @@ func (l *Load) startApp(ctx context.Context, o Options) error {
 
 // sell sells a new seat through one client, and checks a view through another.
 func (a *appLoad) sell(ctx context.Context, tenant, _ int, rng *rand.Rand) {
-	l, t := a.load, &a.tenants[tenant]
+	l := a.load
+	t := &a.tenants[tenant]
 	defer l.sleep(a.pause)
 	t.tried++
 	sale := salesapp.Sale{Tenant: int64(tenant), Seat: t.tried, Buyer: fmt.Sprint("buyer", rng.IntN(10))}

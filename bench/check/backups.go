@@ -212,6 +212,8 @@ func (b *backups) judgeRestore(ctx context.Context, db *client.DB, repo *backup.
 	if v, wrong := errors.AsType[*Violation](err); wrong {
 		return v // without the timeout, which would count as an unavailable cluster
 	}
-	c.Records, c.Effects, c.Pending = c.Records+m.records, c.Effects+effects, c.Pending+pending
+	c.Records = c.Records + m.records
+	c.Effects = c.Effects + effects
+	c.Pending = c.Pending + pending
 	return err
 }

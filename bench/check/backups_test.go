@@ -19,7 +19,8 @@ func afterHours(n time.Duration) client.Timestamp {
 // with returns a copy of records in which one is changed or, without a value, removed.
 func with(records map[string]copied, key string, c copied) map[string]copied {
 	records = maps.Clone(records)
-	if records[key] = c; c.value == "" {
+	records[key] = c
+	if c.value == "" {
 		delete(records, key)
 	}
 	return records

@@ -78,7 +78,8 @@ func judgeWrites(writes []write, got *changes) error {
 				continue
 			}
 			which := seen{n: s.n, key: s.key}
-			if unknown[which]--; unknown[which] < 0 {
+			unknown[which]--
+			if unknown[which] < 0 {
 				return violates(s.name(), "%s was delivered, and no write that may have taken effect accounts for it", s)
 			}
 		}
@@ -127,7 +128,8 @@ func judgeTallies(truth *changes, inGroup, sent *tallies) error {
 		}
 		name := watchedKey(key)
 		for i, got := range []native.Tally{inGroup[key], sent[key]} {
-			switch who := [...]string{"the trigger", "the trigger's messages"}[i]; {
+			who := [...]string{"the trigger", "the trigger's messages"}[i]
+			switch {
 			case got.N != want.N:
 				return violates(name, "%s counted %d changes of %s, which had %d", who, got.N, name, want.N)
 			case got != want:

@@ -80,7 +80,10 @@ func TestJudgeWrites(t *testing.T) {
 }
 
 func TestJudgeAlike(t *testing.T) {
-	a, b, tally, outside := putAt(0, 1, 10), putAt(0, 2, 20), seen{timestamp: 25, n: 2, kind: seenTally}, putAt(2, 3, 10)
+	a := putAt(0, 1, 10)
+	b := putAt(0, 2, 20)
+	tally := seen{timestamp: 25, n: 2, kind: seenTally}
+	outside := putAt(2, 3, 10)
 	truth := byKeyOf([]seen{a, outside, b, tally})
 	for want, log := range map[string][]seen{
 		"":                   {a, markAt(10), b, tally},
@@ -93,7 +96,9 @@ func TestJudgeAlike(t *testing.T) {
 }
 
 func TestJudgeTallies(t *testing.T) {
-	a, b, c := putAt(3, 1, 10), putAt(3, 0, 20), putAt(3, 2, 30)
+	a := putAt(3, 1, 10)
+	b := putAt(3, 0, 20)
+	c := putAt(3, 2, 30)
 	of := func(log ...seen) (out *tallies) {
 		out = new(tallies)
 		for _, s := range log {

@@ -58,7 +58,8 @@ func asOf(at uint64, but ...record) *cut {
 	put(string(uniqueKey(0, 0)), "", 10)
 	put(string(uniqueKey(0, 3)), "", 30)
 	for _, r := range but {
-		if there[r.key] = r; r.timestamp == 0 {
+		there[r.key] = r
+		if r.timestamp == 0 {
 			delete(there, r.key)
 		}
 	}
@@ -71,8 +72,14 @@ func asOf(at uint64, but ...record) *cut {
 }
 
 func TestJudgeCuts(t *testing.T) {
-	register, other, tied, counter := registerKey(0, 0), registerKey(0, 1), registerKey(0, 2), string(counterKey(0))
-	unknown, refusal, first, last := string(uniqueKey(0, 1)), string(uniqueKey(0, 2)), string(uniqueKey(0, 0)), string(uniqueKey(0, 3))
+	register := registerKey(0, 0)
+	other := registerKey(0, 1)
+	tied := registerKey(0, 2)
+	counter := string(counterKey(0))
+	unknown := string(uniqueKey(0, 1))
+	refusal := string(uniqueKey(0, 2))
+	first := string(uniqueKey(0, 0))
+	last := string(uniqueKey(0, 3))
 	judged := func(all ...*cut) error {
 		ops, count, w := written()
 		return judgeCuts(all, ops, []*counterLog{count, {}, {}, {}}, []*ledger{w})

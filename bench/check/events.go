@@ -160,7 +160,8 @@ func (w *worker) change(ctx context.Context, _, _ int, rng *rand.Rand) {
 func (e *events) write(ctx context.Context, ks *client.Keyspace, x write) {
 	var ts client.Timestamp
 	var err error
-	if key := []byte(watchedKey(x.key)); x.n == 0 {
+	key := []byte(watchedKey(x.key))
+	if x.n == 0 {
 		ts, err = ks.Delete(ctx, key)
 	} else {
 		ts, err = ks.Put(ctx, key, watchedValue(x.n))

@@ -20,7 +20,8 @@ func (l *Load) writeEvidence(dir string, faults []Incident, result error) (files
 		return evidence.Fault{Kind: string(i.Fault), What: i.What, At: i.At, Lasted: i.Lasted}
 	})
 	if l.transactions != nil {
-		run.Transactions, run.Views = l.transactions.recorded(), l.transactions.views()
+		run.Transactions = l.transactions.recorded()
+		run.Views = l.transactions.views()
 	}
 	if result != nil {
 		run.Error = result.Error()
@@ -65,7 +66,8 @@ func Recheck(path, page string) (s HistorySummary, err error) {
 	case s.Transactions+s.Operations == 0:
 		err = fmt.Errorf("%s has no operation that succeeded, so nothing was checked", path)
 	}
-	if err = cmp.Or(err, found.Lists); page != "" {
+	err = cmp.Or(err, found.Lists)
+	if page != "" {
 		if failed := run.Draw(page, found); failed != nil {
 			return s, errors.Join(err, fmt.Errorf("writing the page: %w", failed))
 		}

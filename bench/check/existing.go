@@ -102,7 +102,8 @@ func (n *Nemesis) observe(ctx context.Context, until time.Time) error {
 func (l *Load) narrow(v *Verdict, cue, end history.Instant) error {
 	counts := func(call history.Instant) bool { return cue <= call && call < end }
 
-	v.Operations, v.Timestamps = 0, 0
+	v.Operations = 0
+	v.Timestamps = 0
 	used := make(map[string]bool)
 	for _, o := range l.clock.Operations() {
 		if counts(o.Call) && !o.Output.Unknown {
@@ -132,7 +133,8 @@ func (l *Load) silentNodes(ctx context.Context) (silent map[string]time.Duration
 	if err != nil {
 		return map[string]time.Duration{"the placement driver": asked}, false
 	}
-	silent, complete = make(map[string]time.Duration), true
+	silent = make(map[string]time.Duration)
+	complete = true
 	for _, n := range nodes {
 		switch {
 		case n.State == "left":

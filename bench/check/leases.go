@@ -77,7 +77,8 @@ func (t *transactions) viewLeases(ctx context.Context, db conn) error {
 			if err != nil {
 				return err
 			}
-			if written[string(item.Key)] = item.Timestamp; string(item.Key) == receiptCount {
+			written[string(item.Key)] = item.Timestamp
+			if string(item.Key) == receiptCount {
 				count = string(item.Value)
 			}
 		}

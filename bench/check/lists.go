@@ -152,7 +152,9 @@ func (w *worker) readSeveralLists(ctx context.Context, x history.Transaction, li
 		err = newest.byScan(lists[0].keyspace, lists[0].keyspaceIn(w.db).Span([]byte(lists[0].key), []byte(lists[1].key+"\x00")), found)
 	case 2:
 		lists = lists[rng.IntN(len(lists)):]
-		x.Via, together, record = viaSnapshot, len(lists), w.load.transactions.recordView
+		x.Via = viaSnapshot
+		together = len(lists)
+		record = w.load.transactions.recordView
 		_, err = w.db.View(ctx, func(tx *client.ReadTx) error { return readerIn(w.db, tx).byGetMany(lists, found) })
 	default:
 		lists = lists[rng.IntN(len(lists)-2):][:3]
@@ -251,7 +253,8 @@ func (w *worker) transactLists(x history.Transaction, plan listPlan, transact tr
 			if err != nil {
 				return err
 			}
-			if x.Steps = append(x.Steps, step); s.appends {
+			x.Steps = append(x.Steps, step)
+			if s.appends {
 				n := t.number.Add(1)
 				x.Steps = append(x.Steps, history.Step{Key: step.Key, Append: n})
 				if err := put(s.list, fmt.Sprintf("%s%d ", value, n)); err != nil {

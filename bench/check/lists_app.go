@@ -51,20 +51,29 @@ func (t *transactions) inApp(name string) string { return t.load.scratch.name(li
 // callApp calls a procedure or a view of the app, within one shard or across all, from Go or by HTTP.
 func (w *worker) callApp(ctx context.Context, x history.Transaction, rows []place, rng *rand.Rand) {
 	t := w.load.transactions
-	isView, byHTTP, reach := rng.IntN(3) == 0, t.http != nil && rng.IntN(2) == 0, listapp.Across
+	isView := rng.IntN(3) == 0
+	byHTTP := t.http != nil && rng.IntN(2) == 0
+	reach := listapp.Across
 	if rng.IntN(2) == 0 {
-		reach, rows = listapp.Within, rows[rng.IntN(shards)*rowsPerShard:][:rowsPerShard]
+		reach = listapp.Within
+		rows = rows[rng.IntN(shards)*rowsPerShard:][:rowsPerShard]
 	}
-	name, plan, record := listapp.Append+reach, planSteps(rows, rng), t.record
+	name := listapp.Append + reach
+	plan := planSteps(rows, rng)
+	record := t.record
 	if isView {
-		name, plan, record = listapp.Read+reach, nil, t.recordView
+		name = listapp.Read + reach
+		plan = nil
+		record = t.recordView
 		for _, p := range rows {
 			plan = append(plan, plannedStep{list: p})
 		}
 	}
-	numbers, in := t.numbersFor(plan), listapp.Argument{Shard: rows[rng.IntN(len(rows))].shard()}
+	numbers := t.numbersFor(plan)
+	in := listapp.Argument{Shard: rows[rng.IntN(len(rows))].shard()}
 	for i, s := range plan {
-		if in.Steps = append(in.Steps, s.list.row("")); s.appends {
+		in.Steps = append(in.Steps, s.list.row(""))
+		if s.appends {
 			in.Steps[i].Numbers = fmt.Sprint(numbers[i], " ")
 		}
 	}
@@ -78,9 +87,11 @@ func (w *worker) callApp(ctx context.Context, x history.Transaction, rows []plac
 		x.Via = viaAppViewByHTTP
 		_, err = call(httpclient.IfNeeded)
 	case byHTTP:
-		x.Via, err = viaAppByHTTP, t.writeByHTTP(plan[0].list, rng, call)
+		x.Via = viaAppByHTTP
+		err = t.writeByHTTP(plan[0].list, rng, call)
 	default:
-		if x.Via = viaApp; isView {
+		x.Via = viaApp
+		if isView {
 			x.Via = viaAppView
 		}
 		found, err = client.NewFunc[listapp.Argument, []string](name).Call(ctx, w.db.App(w.db.name(listApp)), in)

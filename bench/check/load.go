@@ -400,7 +400,9 @@ func (w *worker) count(ctx context.Context, _, _ int, rng *rand.Rand) {
 		opts, what = append(opts, client.Optimistic()), "optimistic call"
 	}
 	r, err := addTo.Do(ctx, w.ks.Key(counterKey(i)), amount, opts...)
-	a.Return, a.Sum, a.Timestamp = w.load.clock.Now(), r.Value, uint64(r.Timestamp)
+	a.Return = w.load.clock.Now()
+	a.Sum = r.Value
+	a.Timestamp = uint64(r.Timestamp)
 	w.wrote(history.Event{Call: a.Call, Return: a.Return, Timestamp: a.Timestamp, Write: true, Name: string(counterKey(i))})
 	log := w.load.counters[i]
 	log.mu.Lock()

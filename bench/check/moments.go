@@ -54,7 +54,9 @@ func readMoment(ctx context.Context, db *client.DB, opts ...client.ReadOption) (
 }
 
 func (m *moment) read(ctx context.Context, name string, ks *client.SnapshotKeyspace) error {
-	records, rest, permanent := make(map[string]copied), sha256.New(), 0
+	records := make(map[string]copied)
+	rest := sha256.New()
+	permanent := 0
 	for item, err := range ks.Scan(ctx, ks.All()) {
 		if err != nil {
 			return err

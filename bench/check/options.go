@@ -80,7 +80,8 @@ type Options struct {
 func (o Options) WithDefaults() Options {
 	o.Time = cmp.Or(o.Time, time.Minute)
 	if o.Existing != nil {
-		o.Faults, o.NoBackups = []Fault{}, true
+		o.Faults = []Fault{}
+		o.NoBackups = true
 	} else if o.Faults == nil {
 		o.Faults = Faults()
 	}

@@ -61,8 +61,12 @@ func (l *Load) startOrders(ctx context.Context, length time.Duration) (*orders, 
 func (o *orders) order(ctx context.Context, _, n int, rng *rand.Rand) {
 	defer o.load.sleep(o.pause)
 	db := o.load.clients[0].db
-	ks, group, amount := db.Keyspace(orderKeyspace), rng.IntN(orderGroups), strconv.AppendInt(nil, 1+rng.Int64N(1000), 10)
-	key, kind, ttl := ks.Key(fmt.Appendf(nil, "o%02d/%d", group, rng.IntN(4))), rng.IntN(8), time.Duration(1+rng.Int64N(int64(maxTaskDelay)))
+	ks := db.Keyspace(orderKeyspace)
+	group := rng.IntN(orderGroups)
+	amount := strconv.AppendInt(nil, 1+rng.Int64N(1000), 10)
+	key := ks.Key(fmt.Appendf(nil, "o%02d/%d", group, rng.IntN(4)))
+	kind := rng.IntN(8)
+	ttl := time.Duration(1 + rng.Int64N(int64(maxTaskDelay)))
 	at, err := db.Transact(ctx, func(tx *client.Tx) error {
 		switch kind {
 		case 0:
@@ -131,7 +135,8 @@ func (o *orders) judge(ctx context.Context, db *client.DB, m *moment) (effects, 
 	}
 	for key := range now.keyspaces[native.EffectKeyspace] {
 		if key[0] == 'm' || key[0] == 't' {
-			if effects++; m.keyspaces[native.EffectKeyspace][key].value == "" {
+			effects++
+			if m.keyspaces[native.EffectKeyspace][key].value == "" {
 				pending++
 			}
 		}
@@ -148,7 +153,8 @@ func judgeOrders(orders, effects map[string]copied, tasks []interval, at client.
 	}
 	sums, want := make(map[string]int64), map[string]int64{native.TotalKey: 0}
 	for key, c := range orders {
-		if group, _, _ := strings.Cut(key, "/"); key[0] == 's' {
+		group, _, _ := strings.Cut(key, "/")
+		if key[0] == 's' {
 			want["m"+group[1:]+native.CounterKey] = 1
 		} else if key[0] == 'o' && key != group+native.CounterKey {
 			sums[group] += number(c)

@@ -21,7 +21,8 @@ func callProcedure[Out any](ctx context.Context, w *worker, name string, home pl
 	w.load.transactions.count(func(c *TransactionCounts) {
 		switch o {
 		case acknowledged:
-			if c.Procedures++; strings.HasSuffix(name, native.AtHome) {
+			c.Procedures++
+			if strings.HasSuffix(name, native.AtHome) {
 				c.HomeProcedures++
 			}
 		case ambiguous:
@@ -59,7 +60,8 @@ func (t *transactions) numbersFor(plan []plannedStep) []uint64 {
 
 // recordCall records a call with the client, call and route of x. If it was acknowledged, found has what each step read.
 func (w *worker) recordCall(x history.Transaction, plan []plannedStep, numbers []uint64, found []string, o outcome, record func(history.Transaction)) {
-	switch x.Return = w.load.clock.Now(); {
+	x.Return = w.load.clock.Now()
+	switch {
 	case o == ambiguous:
 		x.Outcome = history.Indeterminate
 	case o == refused:

@@ -51,7 +51,9 @@ func (w *worker) work(ctx context.Context, _, n int, rng *rand.Rand) {
 	case p < 70:
 		in.Kind, in.New = history.Put, fresh
 	case p < 92:
-		in.Kind, in.Old, in.New = history.CompareAndSwap, w.process.seen[in.Key].value, fresh
+		in.Kind = history.CompareAndSwap
+		in.Old = w.process.seen[in.Key].value
+		in.New = fresh
 	default:
 		in.Kind = history.Delete
 	}

@@ -58,7 +58,10 @@ func (c *RouteCounts) add(via string) {
 func (t *transactions) startRoutes(ctx context.Context, at version.Number) (err error) {
 	if at < version.Apps {
 		reason := fmt.Sprintf("the cluster is at version %d, and this needs version %d", at, version.Apps)
-		t.count(func(c *TransactionCounts) { c.Routes.NoHTTP, c.Routes.NoApp = reason, reason })
+		t.count(func(c *TransactionCounts) {
+			c.Routes.NoHTTP = reason
+			c.Routes.NoApp = reason
+		})
 		return nil
 	}
 	if t.rows, err = listapp.Deploy(ctx, t.load.admin.DB, t.load.scratch.name(listApp), shards-1); err != nil {
@@ -71,7 +74,8 @@ func (t *transactions) startRoutes(ctx context.Context, at version.Number) (err 
 // also together with plain keys, so that all routes are checked against each other.
 func (w *worker) useRoutes(ctx context.Context, x history.Transaction, generation int, rng *rand.Rand) {
 	rows := rowsOf(generation)
-	all, hasHTTP := append(listsOf(generation), rows...), w.load.transactions.http != nil
+	all := append(listsOf(generation), rows...)
+	hasHTTP := w.load.transactions.http != nil
 	switch p := rng.IntN(100); {
 	case p < 30 && hasHTTP:
 		w.transactByHTTP(ctx, x, planTransaction(all, rng), rng)

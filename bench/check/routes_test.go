@@ -42,7 +42,8 @@ func TestGuaranteeOfViews(t *testing.T) {
 		l.transactions.record(history.Transaction{Call: 7, Return: 8, Steps: []history.Step{{Key: y.String(), Append: 6}}})
 		there[x], there[y] = "1 5 ", "2 6 "
 		l.transactions.recordView(history.Transaction{Call: c.call, Return: 10, Steps: []history.Step{{Key: x.String(), List: c.x}, {Key: y.String(), List: c.y}}})
-		if err := l.transactions.verify(there, 11, 12); c.violated == "" {
+		err := l.transactions.verify(there, 11, 12)
+		if c.violated == "" {
 			require.NoError(t, err)
 		} else {
 			require.ErrorAs(t, err, new(*Violation))

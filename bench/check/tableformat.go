@@ -62,7 +62,8 @@ func (t *memberTable) recordKey(m member) tableKey {
 }
 
 func (t *memberTable) entryKey(x storedIndex, m member) tableKey {
-	switch values, key := m.values(x.fields), m.values(t.key); {
+	values, key := m.values(x.fields), m.values(t.key)
+	switch {
 	case !t.partitioned:
 		return keyIn(1, []any{x.ID}, values, key)
 	case x.fields[0] == t.key[0]:

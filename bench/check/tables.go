@@ -83,7 +83,8 @@ func (t *memberTable) member(n int, rng *rand.Rand) member {
 func (t *memberTable) choose(rng *rand.Rand) member {
 	all := memberCount
 	if t.partitioned {
-		if all += perTenant * int(math.Sqrt(float64(t.chosen.Add(1)))); rng.IntN(2) == 0 {
+		all += perTenant * int(math.Sqrt(float64(t.chosen.Add(1))))
+		if rng.IntN(2) == 0 {
 			return t.member(all-1-rng.IntN(2*perTenant), rng)
 		}
 	}
@@ -142,7 +143,8 @@ func (t *memberTable) create(ctx context.Context, db conn) error {
 func (t *memberTable) toggleIndex(ctx context.Context, _, n int, _ *rand.Rand) {
 	t.load.sleep(leastBetweenIndexes)
 	run, toggled := tabledb.Runner(t.load.admin.DB), t.indexes[permanentIndexes:]
-	if name := toggled[n%len(toggled)].Name; n/len(toggled)%2 == 1 {
+	name := toggled[n%len(toggled)].Name
+	if n/len(toggled)%2 == 1 {
 		t.load.sleep(leastBetweenIndexes)
 		if err := t.current.DropIndex(ctx, run, name); err != nil {
 			t.load.errors.add("dropping an index", err)

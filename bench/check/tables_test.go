@@ -55,7 +55,9 @@ func TestCheckPlainTable(t *testing.T) {
 func TestCheckPartitionedTable(t *testing.T) {
 	const at = client.Timestamp(1 << 60)
 	later := at.Add(time.Second)
-	record, byTeam, orphan := key(0, 3, "members", 7), key(0, 3, 1, "members", 2, 2, 3, 7), key(0, 3, 1, "members", 2, 2, 3, 9)
+	record := key(0, 3, "members", 7)
+	byTeam := key(0, 3, 1, "members", 2, 2, 3, 7)
+	orphan := key(0, 3, 1, "members", 2, 2, 3, 9)
 	for want, change := range map[string]func(snapshotOfTable){
 		"":                         func(s snapshotOfTable) { s[orphan] = client.Item{Expires: at.Add(entrySlack)} },
 		"by-team has no entry":     func(s snapshotOfTable) { delete(s, byTeam) },
@@ -71,7 +73,8 @@ func TestCheckPartitionedTable(t *testing.T) {
 			key(0, 4, "members", 7): ann(4, 7), key(0, 4, 1, "members", 1, "ann", 4, 7): {}, key(0, 4, 1, "members", 2, 2, 4, 7): {},
 		}
 		change(s)
-		if err := partitionedMembers("").check(at, s); want == "" {
+		err := partitionedMembers("").check(at, s)
+		if want == "" {
 			require.NoError(t, err)
 		} else {
 			require.ErrorContains(t, err, want)

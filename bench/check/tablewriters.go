@@ -68,7 +68,8 @@ func (t *memberTable) count(err error, acknowledged func(*TransactionCounts)) {
 	t.load.transactions.count(func(c *TransactionCounts) {
 		switch {
 		case err == nil:
-			if c.TableWrites++; t.partitioned {
+			c.TableWrites++
+			if t.partitioned {
 				c.PartitionWrites++
 			}
 			acknowledged(c)
@@ -110,7 +111,8 @@ func (t *memberTable) writeTyped(tx txn.Tx, x memberWrite) error {
 
 // writeJSON writes as "locus table" and the HTTP API do. In a partitioned table, that calls the procedure locus.do.
 func (t *memberTable) writeJSON(ctx context.Context, db conn, x memberWrite) (err error) {
-	switch op := (txops.Op{Table: t.name}); {
+	op := (txops.Op{Table: t.name})
+	switch {
 	case x.deletes:
 		op.Op = "table.delete"
 		_, err = tableclient.WriteKey(ctx, db.DB, op, x.values(t.key))
@@ -118,7 +120,8 @@ func (t *memberTable) writeJSON(ctx context.Context, db conn, x memberWrite) (er
 		op.Op, op.Set = "table.update", fmt.Appendf(nil, `{"name":%q,"score":%d}`, x.Name, x.Score)
 		_, err = tableclient.WriteKey(ctx, db.DB, op, x.values(t.key))
 	default:
-		if op.Op, op.Record = "table.put", x.json(); x.ttl != 0 {
+		op.Op, op.Record = "table.put", x.json()
+		if x.ttl != 0 {
 			op.TTL = x.ttl.String()
 		}
 		_, err = tableclient.Write(ctx, db.DB, op)
@@ -128,7 +131,9 @@ func (t *memberTable) writeJSON(ctx context.Context, db conn, x memberWrite) (er
 
 // writeAsReleased writes to the plain table as release 4295ca58 does: with plain puts, and by its own declaration.
 func (t *memberTable) writeAsReleased(tx txn.Tx, x memberWrite) error {
-	keyspaces, key, declared := t.current.Keyspaces(), []byte(t.recordKey(x.member).key), t.indexes
+	keyspaces := t.current.Keyspaces()
+	key := []byte(t.recordKey(x.member).key)
+	declared := t.indexes
 	if x.older {
 		declared = declared[:permanentIndexes]
 	}
@@ -185,7 +190,9 @@ func (t *memberTable) addEntry(tx txn.Tx, x storedIndex, m member) error {
 // bypass tries a plain put into a keyspace of the protected table. If one with an unknown outcome takes effect, the next
 // view finds it.
 func (t *memberTable) bypass(ctx context.Context, db conn, m member, rng *rand.Rand) {
-	ks, key, value := db.Keyspace(t.current.Keyspaces()[rng.IntN(2)]), []byte(t.recordKey(m).key), []byte("bypass")
+	ks := db.Keyspace(t.current.Keyspaces()[rng.IntN(2)])
+	key := []byte(t.recordKey(m).key)
+	value := []byte("bypass")
 	var err error
 	if rng.IntN(2) == 0 {
 		_, err = ks.Put(ctx, key, value)

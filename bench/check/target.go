@@ -37,7 +37,8 @@ func (t target) clientOptions() client.Options {
 // the default.
 func (t target) open(ctx context.Context, attempt time.Duration) (conn, error) {
 	o := t.clientOptions()
-	o.Timeout, o.Retry.Attempt = opTimeout, attempt
+	o.Timeout = opTimeout
+	o.Retry.Attempt = attempt
 	db, err := client.Open(ctx, o)
 	return conn{db, t.scratch}, err
 }

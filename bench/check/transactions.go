@@ -251,7 +251,8 @@ func (l *Load) timeRecovery(ctx context.Context, killed time.Time, within time.D
 	done := make(chan error, 1)
 	l.wg.Go(func() {
 		err := t.awaitAccounts(ctx, within)
-		if took = time.Since(killed); err == nil {
+		took = time.Since(killed)
+		if err == nil {
 			t.count(func(c *TransactionCounts) { c.Kills, c.Unavailable = c.Kills+1, max(c.Unavailable, took) })
 		}
 		done <- err

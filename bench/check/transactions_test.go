@@ -33,7 +33,9 @@ func recordedTransactions(t *testing.T) (*Load, map[place]string) {
 
 func TestVerifyTransactions(t *testing.T) {
 	x, y := listsOf(0)[0], listsOf(0)[listsPerKeyspace]
-	from, to, otherBank := banks[0].accounts()[0], banks[0].accounts()[accountsPerKeyspace], banks[1].accounts()[0]
+	from := banks[0].accounts()[0]
+	to := banks[0].accounts()[accountsPerKeyspace]
+	otherBank := banks[1].accounts()[0]
 	for want, changes := range map[string]map[place]string{
 		"":                             {from: "95", to: "105", x: "1 3 "},
 		"the sum 1595 instead of 1600": {from: "95"},
@@ -76,7 +78,9 @@ func TestWriteTransactions(t *testing.T) {
 func TestCheckLeases(t *testing.T) {
 	type versions = map[string]client.Timestamp
 	const at = client.Timestamp(1 << 60)
-	held, expired, ends := versions{"lease/0": at, "receipt/0": at}, versions{"receipt/0": at}, at.Add(leaseTTL)
+	held := versions{"lease/0": at, "receipt/0": at}
+	expired := versions{"receipt/0": at}
+	ends := at.Add(leaseTTL)
 	require.NoError(t, checkLeases(ends-1, held, "1"))
 	require.NoError(t, checkLeases(ends, expired, "1"))
 	require.Error(t, checkLeases(ends, held, "1"), "expires late")

@@ -136,7 +136,9 @@ func (w *watcher) open(by int, p client.Position) (*client.Watcher, error) {
 // that position may soon leave the retention window.
 func (w *watcher) run(feed *client.Watcher) error {
 	rng := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	saved, length, savedAt := feed.Position(), 0, time.Now()
+	saved := feed.Position()
+	length := 0
+	savedAt := time.Now()
 	for {
 		ended, err := w.consume(feed, 1+rng.IntN(longestWatch))
 		if !ended && err == nil && !w.resumes {
@@ -148,7 +150,9 @@ func (w *watcher) run(feed *client.Watcher) error {
 		}
 		w.mu.Lock()
 		if rng.IntN(3) > 0 || time.Since(savedAt) > w.load.retention/5 {
-			saved, length, savedAt = feed.Position(), len(w.mu.log), time.Now()
+			saved = feed.Position()
+			length = len(w.mu.log)
+			savedAt = time.Now()
 		}
 		w.mu.log = w.mu.log[:length]
 		w.mu.Unlock()
@@ -178,7 +182,8 @@ func (w *watcher) consume(feed *client.Watcher, n int) (ended bool, _ error) {
 		if s.kind == seenMark && w.marked(s.timestamp) {
 			return true, nil
 		}
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			break
 		}
 	}

@@ -156,7 +156,11 @@ func TestLinksCarryGossip(t *testing.T) {
 // the end of the connection. A proxy that sleeps between its reads would allow one write per delay.
 func TestDelaysOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const writes, gap, delay = 50, time.Millisecond, 20 * time.Millisecond
+		const (
+			writes = 50
+			gap    = time.Millisecond
+			delay  = 20 * time.Millisecond
+		)
 		l := NewLinks(2 * delay)
 		defer l.Close()
 		sender, from := net.Pipe()

@@ -223,7 +223,9 @@ func flightsIn(results map[string]totals) (n int64) {
 // await waits until the results count as many flights as they should, for as long as that number grows, and compares them.
 func (w windowing) await(t *testing.T, db *client.DB, want map[string]totals) {
 	require.NotEmpty(t, want)
-	counted, grew, logged := int64(0), time.Now(), time.Now()
+	counted := int64(0)
+	grew := time.Now()
+	logged := time.Now()
 	for {
 		asked := time.Now()
 		got := w.results(t, db)

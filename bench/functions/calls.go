@@ -42,7 +42,11 @@ const longestQuickTurn = 10 * time.Second
 // runLoad runs the load generator on the keyspace of the calls.
 func (b *bench) runLoad(ctx context.Context, t load.Target, workload string, clients int, d time.Duration) (*load.Report, error) {
 	o := load.Defaults()
-	o.Workload, o.Clients, o.Keys, o.Duration, o.Warmup = workload, clients, b.size.callKeys, d, d/5
+	o.Workload = workload
+	o.Clients = clients
+	o.Keys = b.size.callKeys
+	o.Duration = d
+	o.Warmup = d / 5
 	r, err := load.Run(ctx, t, o, nil)
 	if err != nil {
 		return nil, err

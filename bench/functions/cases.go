@@ -41,8 +41,13 @@ func (b *bench) cases(ctx context.Context, row *Row, l *layout) error {
 	var cold, fresh, repeated []*contender
 	for _, m := range methods {
 		c := cases{m, b.coldRuns(m, l), b.newQuestions(m, "warm", b.db), m.contender("warm", b.db)}
-		c.cold.scenario, c.fresh.scenario, c.repeated.scenario = caseCold, caseNew, caseRepeated
-		all, cold, fresh, repeated = append(all, c), append(cold, c.cold), append(fresh, c.fresh), append(repeated, c.repeated)
+		c.cold.scenario = caseCold
+		c.fresh.scenario = caseNew
+		c.repeated.scenario = caseRepeated
+		all = append(all, c)
+		cold = append(cold, c.cold)
+		fresh = append(fresh, c.fresh)
+		repeated = append(repeated, c.repeated)
 	}
 	for _, contenders := range [][]*contender{repeated, fresh} {
 		if err := b.warmRounds(ctx, row, contenders); err != nil {

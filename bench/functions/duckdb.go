@@ -97,7 +97,9 @@ func (d *duckDB) reopen(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, in.Close(), out.Close())
 	}
-	d.in, d.out, d.answers = in, out, csv.NewReader(out)
+	d.in = in
+	d.out = out
+	d.answers = csv.NewReader(out)
 	d.answers.FieldsPerRecord = -1
 	_, err = d.query(ctx, "SELECT 1")
 	return err

@@ -228,7 +228,9 @@ func TestSumBatches(t *testing.T) {
 // TestLimit: rows for which the time was too short are reported as missing.
 func TestLimit(t *testing.T) {
 	o := Quickly()
-	o.Binary, o.Parent, o.Limit = "/nonexistent", t.TempDir(), time.Nanosecond
+	o.Binary = "/nonexistent"
+	o.Parent = t.TempDir()
+	o.Limit = time.Nanosecond
 	r, err := Run(t.Context(), o)
 	require.NoError(t, err)
 	require.Len(t, r.Rows, len(Names()))

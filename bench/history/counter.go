@@ -44,7 +44,9 @@ func CheckCounter(adds []Addition, unknown []int64, value int64) error {
 			return &CounterError{fmt.Sprintf("the call that was told %d had returned before one that was told less was made", a.Sum)}
 		}
 		gaps += before - sum
-		sum, last, latestCall = a.Sum, a.Timestamp, max(latestCall, chain[i].Call)
+		sum = a.Sum
+		last = a.Timestamp
+		latestCall = max(latestCall, chain[i].Call)
 	}
 	gaps += value - sum
 	if value < sum || gaps > allowed {

@@ -59,7 +59,8 @@ func TestQueryInto(t *testing.T) {
 		if _, err := fmt.Sscan(string(change.Key), &item); err == nil {
 			require.Equal(t, fmt.Sprintf(`{"item":%d,"total":%d}`, item, 7*item), string(change.Value))
 		}
-		if seen[string(change.Key)] = true; len(seen) > groups {
+		seen[string(change.Key)] = true
+		if len(seen) > groups {
 			break
 		}
 	}

@@ -42,7 +42,8 @@ func TestReleasedNodesAndBusyKeys(t *testing.T) {
 	}
 	nothing, runs := func() error { return nil }, 0
 	require.NoError(t, increment((*client.Tx).GetForUpdate, func() error {
-		if runs++; runs == 2 { // the node has refused the add of the first run
+		runs++
+		if runs == 2 { // the node has refused the add of the first run
 			return increment((*client.Tx).Get, nothing)
 		}
 		return nil

@@ -97,7 +97,9 @@ type inserts struct {
 
 func newInserts(loaded uint64) *inserts {
 	s := new(inserts)
-	s.mu.next, s.mu.all, s.mu.done = loaded, loaded, make(map[uint64]bool)
+	s.mu.next = loaded
+	s.mu.all = loaded
+	s.mu.done = make(map[uint64]bool)
 	return s
 }
 

@@ -51,7 +51,9 @@ func (l *latencies) merge(from *latencies) {
 }
 
 func (l *latencies) reset() {
-	l.sum, l.max, l.ended = 0, 0, 0
+	l.sum = 0
+	l.max = 0
+	l.ended = 0
 	if l.histogram != nil {
 		l.histogram.Reset()
 	}

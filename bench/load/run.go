@@ -144,7 +144,9 @@ func (r *run) second(measured, warm *tally, last, now time.Time) Second {
 	measured.merge(warm)
 	all := measured.all()
 	s := Second{Elapsed: now.Sub(r.begun), Took: now.Sub(last), Warmup: now.Before(r.from), Errors: measured.failed()}
-	s.Ops, s.P50, s.P99 = all.count(), all.quantile(0.5), all.quantile(0.99)
+	s.Ops = all.count()
+	s.P50 = all.quantile(0.5)
+	s.P99 = all.quantile(0.99)
 	return s
 }
 

@@ -24,7 +24,11 @@ func inBubble(t *testing.T, f *fake, o Options, check func(t *testing.T, r *Repo
 
 func options(workload string) Options {
 	o := Defaults()
-	o.Workload, o.Clients, o.Keys, o.Duration, o.Warmup = workload, 4, 100, 10*time.Second, 2*time.Second
+	o.Workload = workload
+	o.Clients = 4
+	o.Keys = 100
+	o.Duration = 10 * time.Second
+	o.Warmup = 2 * time.Second
 	return o
 }
 
@@ -98,7 +102,9 @@ func stalls() *fake {
 // thousands.
 func TestOpenLoopSeesAStall(t *testing.T) {
 	o := options("get")
-	o.Clients, o.Warmup, o.Rate = 1, 0, 100
+	o.Clients = 1
+	o.Warmup = 0
+	o.Rate = 100
 	inBubble(t, stalls(), o, func(t *testing.T, r *Report, _ []Second) {
 		require.EqualValues(t, 1000, r.All.Ops)
 		require.InEpsilon(t, 100, r.All.Rate, 0.001)
@@ -118,7 +124,9 @@ func TestOpenLoopSeesAStall(t *testing.T) {
 // counted.
 func TestOpenLoopCountsNotStarted(t *testing.T) {
 	o := options("get")
-	o.Clients, o.Warmup, o.Rate = 2, 0, 100
+	o.Clients = 2
+	o.Warmup = 0
+	o.Rate = 100
 	inBubble(t, newFake(100*time.Millisecond, 100), o, func(t *testing.T, r *Report, _ []Second) {
 		require.InDelta(t, 1000, r.All.Ops+r.NotStarted, 2, "two may end too late for the rate")
 		require.InDelta(t, 200, r.All.Ops, 2)
@@ -129,7 +137,10 @@ func TestOpenLoopCountsNotStarted(t *testing.T) {
 // latencies are reported.
 func TestOpenLoopThatIsFarBehind(t *testing.T) {
 	o := options("get")
-	o.Clients, o.Warmup, o.Duration, o.Rate = 1, 10*time.Second, 5*time.Second, 100
+	o.Clients = 1
+	o.Warmup = 10 * time.Second
+	o.Duration = 5 * time.Second
+	o.Rate = 100
 	inBubble(t, newFake(100*time.Millisecond, 100), o, func(t *testing.T, r *Report, _ []Second) {
 		require.InDelta(t, 50, r.All.Ops, 2)
 		require.Greater(t, r.All.P50.Duration(), 10*time.Second)
@@ -276,7 +287,11 @@ func TestValidate(t *testing.T) {
 func TestTransfersCrossTheMiddle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, middle := Defaults(), string(Splits(2)[0])
-		o.Workload, o.Keys, o.Clients, o.Duration, o.Warmup = "transfer", 100, 4, 100*time.Millisecond, 0
+		o.Workload = "transfer"
+		o.Keys = 100
+		o.Clients = 4
+		o.Duration = 100 * time.Millisecond
+		o.Warmup = 0
 		f := newFake(time.Millisecond, o.Keys)
 		_, err := Run(t.Context(), f, o, nil)
 		require.NoError(t, err)

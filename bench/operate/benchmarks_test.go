@@ -32,7 +32,11 @@ func TestCost(t *testing.T) {
 		t.Skip("starts processes, and reads /proc")
 	}
 	o := cost.Defaults()
-	o.Binary, o.Parent, o.Operations, o.Keys = clustertest.Binary(t), t.TempDir(), 5000, 10_000 // puts to one key in one entry are one write
+	// puts to one key in one entry are one write
+	o.Binary = clustertest.Binary(t)
+	o.Parent = t.TempDir()
+	o.Operations = 5000
+	o.Keys = 10_000
 	r, err := cost.Run(t.Context(), o)
 	require.NoError(t, err)
 	require.Len(t, r.Columns, 10)
@@ -71,7 +75,11 @@ func TestIdle(t *testing.T) {
 		t.Skip("starts processes, and reads /proc")
 	}
 	o := idle.Defaults()
-	o.Binary, o.Parent, o.Profile, o.Ranges, o.Duration = clustertest.Binary(t), t.TempDir(), t.TempDir(), 5, 2*time.Second
+	o.Binary = clustertest.Binary(t)
+	o.Parent = t.TempDir()
+	o.Profile = t.TempDir()
+	o.Ranges = 5
+	o.Duration = 2 * time.Second
 	o.SampleTime = time.Second
 	var lines []string
 	o.Log = func(text string) { lines = append(lines, text) }
@@ -107,7 +115,9 @@ func TestFunctions(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	o := functions.Quickly()
-	o.Binary, o.Parent, o.CompiledDir = clustertest.Binary(t), t.TempDir(), guestcache.Dir()
+	o.Binary = clustertest.Binary(t)
+	o.Parent = t.TempDir()
+	o.CompiledDir = guestcache.Dir()
 	o.Rows = testflag.Size([]string{"json", "filter", "sum", "write-call"}, nil)
 	r, err := functions.Run(t.Context(), o)
 	require.NoError(t, err)

@@ -134,9 +134,13 @@ func (l look) String() string {
 
 func (h *hotLoad) watch(d time.Duration) (looks []look) {
 	began := time.Now()
-	last, answered, cpu := began, h.answered.Load(), h.cpuTimes()
+	last := began
+	answered := h.answered.Load()
+	cpu := h.cpuTimes()
 	for time.Since(began) < d && check.Sleep(h.t.Context(), lookEvery) {
-		now, nowAnswered, nowCPU := time.Now(), h.answered.Load(), h.cpuTimes()
+		now := time.Now()
+		nowAnswered := h.answered.Load()
+		nowCPU := h.cpuTimes()
 		l := look{at: now.Sub(began), rate: float64(nowAnswered-answered) / now.Sub(last).Seconds()}
 		l.led, l.ranges, l.counted = h.ledShares()
 		total := 0.0
@@ -148,7 +152,10 @@ func (h *hotLoad) watch(d time.Duration) (looks []look) {
 			l.cpu[i] = (nowCPU[i] - cpu[i]) / total
 		}
 		h.t.Logf("%4.0f s: %s", l.at.Seconds(), l)
-		looks, last, answered, cpu = append(looks, l), now, nowAnswered, nowCPU
+		looks = append(looks, l)
+		last = now
+		answered = nowAnswered
+		cpu = nowCPU
 	}
 	return looks
 }

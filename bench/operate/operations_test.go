@@ -28,9 +28,15 @@ import (
 // replicas may be the only one that can be read as far back as the beginning, and its removal would wait (rule C9).
 func TestOperations(t *testing.T) {
 	t.Parallel()
-	ranges, workers, pause, ballast := 8, 4, 5*time.Millisecond, 0
+	ranges := 8
+	workers := 4
+	pause := 5 * time.Millisecond
+	ballast := 0
 	if testflag.Soak() {
-		ranges, workers, pause, ballast = 50, 32, 0, 10<<10
+		ranges = 50
+		workers = 32
+		pause = 0
+		ballast = 10 << 10
 	}
 	s := newSite(t, nodes-1, ranges)
 	if ballast > 0 {

@@ -54,7 +54,10 @@ func TestWorkloads(t *testing.T) {
 	defer func() { require.NoError(t, target.close()) }()
 
 	o := load.Defaults()
-	o.Keys, o.Clients, o.Duration, o.Warmup = 1000, 8, 100*time.Millisecond, 0
+	o.Keys = 1000
+	o.Clients = 8
+	o.Duration = 100 * time.Millisecond
+	o.Warmup = 0
 	wrote := make(chan int, o.Keys)
 	require.NoError(t, target.fill(t.Context(), o, func(n int) { wrote <- n }))
 	close(wrote)

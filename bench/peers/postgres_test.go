@@ -50,7 +50,11 @@ func TestPostgres(t *testing.T) {
 	defer pool.Close()
 	target := &postgresTarget{pool, time.Minute}
 	o := load.Defaults()
-	o.Keys, o.Clients, o.Duration, o.Warmup = 20, 8, 100*time.Millisecond, 0 // so few keys that transfers collide
+	// so few keys that transfers collide
+	o.Keys = 20
+	o.Clients = 8
+	o.Duration = 100 * time.Millisecond
+	o.Warmup = 0
 	require.NoError(t, target.fill(ctx, o, func(int) {}))
 	column := func(t *testing.T, sql string) []string {
 		rows, _ := pool.Query(ctx, sql)

@@ -42,15 +42,18 @@ type tableRun struct {
 
 // runTables starts and loads the stores, and reports the chosen rows.
 func runTables(ctx context.Context, args []string) (err error) {
-	r, rows := &tableRun{stocks: map[string]*stock{}}, new(regexp.Regexp)
+	r := &tableRun{stocks: map[string]*stock{}}
+	rows := new(regexp.Regexp)
 	f := flag.NewFlagSet("peers tables", flag.ExitOnError)
-	binary, programs := f.String("locus", "locus", "the nodes' binary"), f.String("postgres", "", "directory with PostgreSQL's programs")
+	binary := f.String("locus", "locus", "the nodes' binary")
+	programs := f.String("postgres", "", "directory with PostgreSQL's programs")
 	rtt := f.Duration("rtt", 0, "delay to add to each round trip")
 	f.IntVar(&r.plan.Rounds, "rounds", 3, "number of measurements per row")
 	f.DurationVar(&r.plan.Duration, "duration", time.Second, "duration of each measurement")
 	f.TextVar(rows, "rows", regexp.MustCompile(""), "the rows to measure")
 	_ = f.Parse(args)
-	r.plan.Warmup, r.plan.Logf = min(r.plan.Duration/4, time.Second), func(string, ...any) {}
+	r.plan.Warmup = min(r.plan.Duration/4, time.Second)
+	r.plan.Logf = func(string, ...any) {}
 	g, err := children.NewGroup("", "locus-tables-")
 	if err != nil {
 		return err
@@ -152,7 +155,8 @@ func (r *tableRun) drain(ctx context.Context, via string, sold <-chan int) error
 			_, err = q.AckBatch(ctx, mails)
 			err = cmp.Or(failed, err)
 		}
-		if taken += len(mails); len(mails) < batch {
+		taken += len(mails)
+		if len(mails) < batch {
 			select {
 			case total = <-sold:
 			case <-time.After(20 * time.Millisecond):

@@ -41,12 +41,14 @@ var errSoldOut = errors.New("the seats are sold out")
 
 func (r *tableRun) newRow(workload string, clients int, via string) *tableRow {
 	row := &tableRow{run: r, via: via, clients: clients, stock: new(stock)}
-	row.Name, row.Measure = fmt.Sprintf("%s/%d/%s", workload, clients, via), row.measure
+	row.Name = fmt.Sprintf("%s/%d/%s", workload, clients, via)
+	row.Measure = row.measure
 	row.workload, row.drains = strings.CutSuffix(workload, "+worker")
 	if via != "go" {
 		row.Candidates = contest.Pooled(clients, 0)
 	}
-	if table := row.workload; tableload.Sells(row.workload) {
+	table := row.workload
+	if tableload.Sells(row.workload) {
 		if via == "postgres" {
 			table = via
 		}
@@ -93,7 +95,8 @@ func (row *tableRow) turn(ctx context.Context, t contest.Turn) (float64, error) 
 	if _, err := row.work(ctx, pool, t.Warmup); err != nil {
 		return 0, err
 	}
-	before, begun := child.FamilyCPU(servers...), time.Now()
+	before := child.FamilyCPU(servers...)
+	begun := time.Now()
 	ops, err := row.work(ctx, pool, t.Duration)
 	rate := float64(ops) / time.Since(begun).Seconds()
 	if err == nil && !t.Probe {
@@ -107,7 +110,8 @@ func (row *tableRow) restock(ctx context.Context, length time.Duration) (err err
 	if !tableload.Sells(row.workload) {
 		return nil
 	}
-	r, s := row.run, row.stock
+	r := row.run
+	s := row.stock
 	from := s.seats
 	s.seats = max(from, int(s.issued.Load())+int(s.rate*length.Seconds())+4*row.clients)
 	if row.via == "postgres" {
@@ -155,8 +159,10 @@ func (row *tableRow) connect(n int) (pool chan tableload.Client, closeAll func()
 // work runs the clients for a time, waits for the worker, and returns the number of operations.
 func (row *tableRow) work(ctx context.Context, pool chan tableload.Client, duration time.Duration) (ops int, err error) {
 	s, sells := row.stock, tableload.Sells(row.workload)
-	first, end := int(s.issued.Load()), time.Now().Add(duration)
-	sold, drained := make(chan int, 1), make(chan error, 1)
+	first := int(s.issued.Load())
+	end := time.Now().Add(duration)
+	sold := make(chan int, 1)
+	drained := make(chan error, 1)
 	if row.drains {
 		go func() { drained <- row.run.drain(ctx, row.via, sold) }()
 	}
@@ -165,14 +171,16 @@ func (row *tableRow) work(ctx context.Context, pool chan tableload.Client, durat
 		for !soldOut() {
 			do := <-pool
 			err := cmp.Or(ctx.Err(), do(ctx, row.workload, tableSize.Answer(row.workload, int(s.issued.Add(1))-1)))
-			if pool <- do; err != nil || time.Now().After(end) {
+			pool <- do
+			if err != nil || time.Now().After(end) {
 				return err
 			}
 		}
 		return nil
 	})
 	ops = int(s.issued.Load()) - first
-	if sold <- ops; row.drains && err == nil {
+	sold <- ops
+	if row.drains && err == nil {
 		err = <-drained
 	}
 	if err == nil && soldOut() {

@@ -120,7 +120,8 @@ func (s *tpccStore) Do(ctx context.Context, form tpcc.Form, r *app.Request) (res
 			clear(tx.writes) // the reads are still validated, because they may have caused the error
 		}
 		valid, err := tx.commit()
-		if ambiguous = err != nil && outcome == nil; err == nil && !valid {
+		ambiguous = err != nil && outcome == nil
+		if err == nil && !valid {
 			conflicted = true
 			s.retries.Add(1)
 		}

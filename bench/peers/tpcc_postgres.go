@@ -86,9 +86,13 @@ func statementOf(r *app.Request) (query string, args []any) {
 	switch r.Kind {
 	case app.NewOrder:
 		n := len(r.Lines)
-		items, suppliers, quantities := make([]int32, n), make([]int32, n), make([]int32, n)
+		items := make([]int32, n)
+		suppliers := make([]int32, n)
+		quantities := make([]int32, n)
 		for i, l := range r.Lines {
-			items[i], suppliers[i], quantities[i] = int32(l.Item), int32(l.Supplier), int32(l.Quantity)
+			items[i] = int32(l.Item)
+			suppliers[i] = int32(l.Supplier)
+			quantities[i] = int32(l.Quantity)
 		}
 		return "SELECT * FROM new_order($1, $2, $3, $4, $5, $6, $7)", []any{r.Warehouse, r.District, r.Customer, r.Date, items, suppliers, quantities}
 	case app.Payment:

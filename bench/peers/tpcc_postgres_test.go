@@ -24,7 +24,9 @@ func testPostgresTPCC(t *testing.T) (postgresTPCC, tpcc.Options) {
 	require.NoError(t, err)
 	t.Cleanup(s.pool.Close)
 	o := tpcc.Defaults()
-	o.Scale, o.Warmup, o.Deadline = 0.01, 0, 2*time.Minute
+	o.Scale = 0.01
+	o.Warmup = 0
+	o.Deadline = 2 * time.Minute
 	return s, o
 }
 
@@ -74,7 +76,8 @@ func (m *mirror) Do(_ context.Context, form tpcc.Form, r *app.Request) (*app.Res
 	} else if got, err := m.postgres.call(ctx, r); assert.NoError(m.t, err) {
 		assert.Equal(m.t, fmt.Sprint(outputs(r, want)), fmt.Sprint(selected(r, got)), r.Kind)
 	}
-	if m.left--; m.left == 0 || m.t.Failed() {
+	m.left--
+	if m.left == 0 || m.t.Failed() {
 		m.stop()
 	}
 	return want, wantErr

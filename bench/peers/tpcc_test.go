@@ -20,7 +20,10 @@ func testTarget(t *testing.T) *target {
 
 func TestTPCC(t *testing.T) {
 	o := tpcc.Defaults()
-	o.Scale, o.Warmup, o.Duration, o.Deadline = 0.01, 0, 300*time.Millisecond, 2*time.Minute
+	o.Scale = 0.01
+	o.Warmup = 0
+	o.Duration = 300 * time.Millisecond
+	o.Deadline = 2 * time.Minute
 	require.NoError(t, o.Rows.Set("plain/8,split/8"))
 	report, err := tpcc.Run(t.Context(), &tpccStore{target: testTarget(t)}, o)
 	require.NoError(t, err)

@@ -128,7 +128,8 @@ func (tx *transaction) scan(keyspace string, span txn.Span) ([]*mvccpb.KeyValue,
 		return nil, err
 	}
 	if n := len(r.Kvs); n > 0 && n == span.Limit { // records beyond the limit cause no conflict
-		if last := string(r.Kvs[n-1].Key); span.Reverse {
+		last := string(r.Kvs[n-1].Key)
+		if span.Reverse {
 			start = last
 		} else {
 			end = last + "\x00"

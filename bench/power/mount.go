@@ -90,8 +90,12 @@ func (n *node) child(ctx context.Context, i *disk.Inode, out *fuse.EntryOut) *fs
 
 func (n *node) fill(i *disk.Inode, out *fuse.Attr) {
 	a := n.d.Attr(i)
-	out.Ino, out.Mode, out.Nlink = i.Ino, modeOf(i)|a.Mode, uint32(a.Links)
-	out.Size, out.Blocks, out.Blksize = uint64(a.Size), uint64(a.Blocks), disk.PageSize
+	out.Ino = i.Ino
+	out.Mode = modeOf(i) | a.Mode
+	out.Nlink = uint32(a.Links)
+	out.Size = uint64(a.Size)
+	out.Blocks = uint64(a.Blocks)
+	out.Blksize = disk.PageSize
 	out.SetTimes(&a.Mtime, &a.Mtime, &a.Mtime)
 }
 
@@ -202,8 +206,12 @@ func (n *node) Allocate(_ context.Context, _ fs.FileHandle, off, size uint64, mo
 
 func (n *node) Statfs(_ context.Context, out *fuse.StatfsOut) syscall.Errno {
 	capacity, free := n.d.Space()
-	out.Bsize, out.Frsize, out.NameLen = disk.PageSize, disk.PageSize, 255
-	out.Blocks, out.Bfree, out.Bavail = uint64(capacity)/disk.PageSize, uint64(free)/disk.PageSize, uint64(free)/disk.PageSize
+	out.Bsize = disk.PageSize
+	out.Frsize = disk.PageSize
+	out.NameLen = 255
+	out.Blocks = uint64(capacity) / disk.PageSize
+	out.Bfree = uint64(free) / disk.PageSize
+	out.Bavail = uint64(free) / disk.PageSize
 	out.Files, out.Ffree = 1<<20, 1<<19
 	return 0
 }

@@ -74,7 +74,8 @@ type Counts struct{ Rows, Entries, Jobs, Reminders, Tallies int }
 
 // Read reads one snapshot of the app as plain records, so that it does not rely on the code of tables and queues.
 func (a App) Read(ctx context.Context, db *client.DB) (Effects, error) {
-	ks, e := db.Keyspace(string(a)), Effects{}
+	ks := db.Keyspace(string(a))
+	e := Effects{}
 	for item, err := range ks.Scan(ctx, ks.All()) {
 		if err != nil {
 			return nil, err
@@ -92,12 +93,15 @@ func (e Effects) add(item client.Item) (err error) {
 	counters := map[any]int{}
 	switch key, _ := tuple.Unpack(item.Key); { // the keys of queues are not tuples
 	case bytes.HasPrefix(item.Key, []byte(appfmt.Queues+"mail/job/")):
-		jobs, err = 1, json.Unmarshal(item.Value, &sale)
+		jobs = 1
+		err = json.Unmarshal(item.Value, &sale)
 	case len(key) > 2 && (key[1] == "seats" || key[1] == "orders"):
-		rows, err = 1, json.Unmarshal(item.Value, &sale)
+		rows = 1
+		err = json.Unmarshal(item.Value, &sale)
 	case len(key) > 6 && key[1] == int64(1): // (partition, 1, table, index ID, ..., buyer, tenant, seat)
 		end := key[len(key)-3:]
-		entries, sale = 1, Sale{end[1].(int64), end[2].(int64), end[0].(string)}
+		entries = 1
+		sale = Sale{end[1].(int64), end[2].(int64), end[0].(string)}
 	case len(key) == 4 && key[1] == int64(3):
 		counters[key[2]], err = strconv.Atoi(string(item.Value))
 		err = errors.Join(err, json.Unmarshal([]byte(key[3].(string)), &sale))

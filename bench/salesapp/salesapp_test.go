@@ -7,7 +7,9 @@ import (
 )
 
 func TestCheck(t *testing.T) {
-	ann, bob, once := Sale{1, 7, "ann"}, Sale{1, 7, "bob"}, Counts{1, 1, 1, 1, 1}
+	ann := Sale{1, 7, "ann"}
+	bob := Sale{1, 7, "bob"}
+	once := Counts{1, 1, 1, 1, 1}
 	require.NoError(t, Effects{ann: once}.Check(map[Sale]bool{ann: true, bob: false}))
 	require.NoError(t, Effects{ann: once}.Check(map[Sale]bool{ann: false}))
 	require.ErrorContains(t, Effects{ann: once}.Check(map[Sale]bool{ann: true, bob: true}), "Buyer:bob} has {Rows:0")

@@ -34,7 +34,8 @@ func (d *dumper) run(ctx context.Context, slow <-chan struct{}) {
 		case <-slow:
 		}
 		d.dump(ctx)
-		if dumps++; retry.Sleep(ctx, dumpPause) != nil {
+		dumps++
+		if retry.Sleep(ctx, dumpPause) != nil {
 			return
 		}
 	}

@@ -72,7 +72,8 @@ func (m *monitor) observe(ctx context.Context, p phase) error {
 			m.emit(p.name)
 			return err
 		case <-time.After(min(pollEvery, m.o.Interval-time.Since(m.since))):
-			if m.poll(ctx); time.Since(m.since) >= m.o.Interval {
+			m.poll(ctx)
+			if time.Since(m.since) >= m.o.Interval {
 				m.emit(p.name)
 			}
 		}
@@ -102,9 +103,13 @@ func (m *monitor) poll(ctx context.Context) {
 
 // emit completes the sample and begins the next.
 func (m *monitor) emit(phase string) {
-	now, records, requests := time.Now(), m.workload.acknowledged(), m.probe.take()
+	now := time.Now()
+	records := m.workload.acknowledged()
+	requests := m.probe.take()
 	s := m.sample
-	s.Phase, s.At, s.Seconds = phase, now.Sub(m.report.Begun).Seconds(), now.Sub(m.since).Seconds()
+	s.Phase = phase
+	s.At = now.Sub(m.report.Begun).Seconds()
+	s.Seconds = now.Sub(m.since).Seconds()
 	s.Records, s.Second = records-m.records, latencyOf(requests)
 	for _, n := range m.nodes {
 		s.EngineBytes = max(s.EngineBytes, int64(n.metrics["locus_engine_bytes"]))
@@ -139,7 +144,9 @@ func (m *monitor) reset() {
 // read updates the readings. Those of a node that is down, or is starting, stay as they are.
 func (n *observedNode) read(ctx context.Context) {
 	if pid := n.Block().PID; pid != n.pid { // the counters of a new process begin at zero
-		n.pid, n.written, n.metrics = pid, 0, nil
+		n.pid = pid
+		n.written = 0
+		n.metrics = nil
 	}
 	written, err := bytesWritten(n.pid)
 	if err != nil {

@@ -85,7 +85,8 @@ func (p *probe) timed(ctx context.Context, do func() error) bool {
 	defer p.mu.Unlock()
 	p.mu.recent = append(p.mu.recent, request{took: time.Since(begun), failed: err != nil})
 	if err != nil {
-		if p.mu.failed++; p.mu.first == nil || wrong {
+		p.mu.failed++
+		if p.mu.first == nil || wrong {
 			p.mu.first = err
 		}
 	}

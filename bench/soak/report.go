@@ -80,7 +80,9 @@ func latencyOf(requests []request) Latency {
 		}
 	}
 	slices.Sort(ms)
-	l.P50, l.P99, l.Worst = ms[len(ms)/2], ms[len(ms)*99/100], ms[len(ms)-1]
+	l.P50 = ms[len(ms)/2]
+	l.P99 = ms[len(ms)*99/100]
+	l.Worst = ms[len(ms)-1]
 	return l
 }
 

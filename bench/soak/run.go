@@ -110,7 +110,9 @@ func measure(ctx context.Context, o Options, c *cluster.Cluster) (r *Report, err
 	wg.Wait()
 
 	failures, failure := p.failures()
-	r.Restarts, r.Dumps, r.FailedRequests = w.restarts, d.files, failures+w.failures
+	r.Restarts = w.restarts
+	r.Dumps = d.files
+	r.FailedRequests = failures + w.failures
 	r.Queries = w.queries
 	err = errors.Join(err, failure, r.readLogs(c.Nodes()), c.Err())
 	r.DuringLoad = latencyOf(m.duringLoad)

@@ -24,7 +24,9 @@ func (s *sizeRun) measure(ctx context.Context, name string, p sizePhase) error {
 		}
 	}
 	s.probe = newProbe(s.second.Keyspace(probeKeyspace))
-	disk, before, begun := s.files().bytes, s.usage(), time.Now()
+	disk := s.files().bytes
+	before := s.usage()
+	begun := time.Now()
 	d := &dumper{cluster: s.cluster.Cluster, begun: begun}
 	background, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -40,7 +42,9 @@ func (s *sizeRun) measure(ctx context.Context, name string, p sizePhase) error {
 		}
 	})
 	records, err := p.run(ctx)
-	took, after, files := time.Since(begun), s.usage(), s.files()
+	took := time.Since(begun)
+	after := s.usage()
+	files := s.files()
 	stop()
 	wg.Wait()
 

@@ -104,7 +104,9 @@ func TestTargets(t *testing.T) {
 
 func TestRefusesWithoutDiskSpace(t *testing.T) {
 	o := Defaults()
-	o.Parent, o.TTLDuration, o.TTLRate = t.TempDir(), 1000*time.Hour, 1e6
+	o.Parent = t.TempDir()
+	o.TTLDuration = 1000 * time.Hour
+	o.TTLRate = 1e6
 	_, err := Run(t.Context(), o)
 	require.ErrorContains(t, err, "the run needs")
 }
@@ -115,7 +117,11 @@ func TestRun(t *testing.T) {
 		t.Skip("reads /proc")
 	}
 	o := Defaults()
-	o.Binary, o.Parent, o.Bytes, o.TTL, o.TTLDuration = clustertest.Binary(t), t.TempDir(), 2e6, time.Second, time.Second
+	o.Binary = clustertest.Binary(t)
+	o.Parent = t.TempDir()
+	o.Bytes = 2e6
+	o.TTL = time.Second
+	o.TTLDuration = time.Second
 	r, err := Run(t.Context(), o)
 	require.NoError(t, err)
 	records := make(map[string]uint64)

@@ -23,7 +23,10 @@ type memory struct {
 // populated returns a small population with its options.
 func populated(t *testing.T) (*memory, Options) {
 	m, o := new(memory), Defaults()
-	o.Scale, o.Warmup, o.Duration, o.Rows = 0.01, 0, 1, Rows{{Plain, 50}}
+	o.Scale = 0.01
+	o.Warmup = 0
+	o.Duration = 1
+	o.Rows = Rows{{Plain, 50}}
 	_, err := populate(t.Context(), m, &o)
 	require.NoError(t, err)
 	return m, o

@@ -108,7 +108,9 @@ func (s *Session) check(ctx context.Context, store Store) error {
 		return fmt.Errorf("checking: %w", err)
 	}
 	for _, kind := range []app.Kind{app.NewOrder, app.Payment} {
-		gained, acknowledged, ambiguous := found.counts[kind]-s.Initial[kind], s.Acknowledged[kind], s.Ambiguous[kind]
+		gained := found.counts[kind] - s.Initial[kind]
+		acknowledged := s.Acknowledged[kind]
+		ambiguous := s.Ambiguous[kind]
 		if gained < acknowledged || gained > acknowledged+ambiguous {
 			found.violated(ExactlyOnce, "%s took effect %d times, but %d were acknowledged and %d ambiguous", kind, gained, acknowledged, ambiguous)
 		}

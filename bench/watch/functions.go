@@ -57,7 +57,8 @@ func (m *measurement) functionTurn(ctx context.Context, row string) (r feedload.
 	if err == nil {
 		err = awaitSum(ctx, counters, allCounters(), n)
 	}
-	if r = feedload.Since(begun, n); err != nil {
+	r = feedload.Since(begun, n)
+	if err != nil {
 		return r, err
 	}
 	return r, m.dropKeyspaces(ctx) // so that no trigger and no expiring record disturbs later turns

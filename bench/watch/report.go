@@ -119,12 +119,17 @@ func (s *Side) finish(base []feedload.Result) {
 	var rates, shares []float64
 	var fromAck, fromCall []feedload.Percentiles
 	for i, r := range s.Rounds {
-		rates, fromAck, fromCall = append(rates, r.Rate), append(fromAck, r.FromAck), append(fromCall, r.FromCall)
+		rates = append(rates, r.Rate)
+		fromAck = append(fromAck, r.FromAck)
+		fromCall = append(fromCall, r.FromCall)
 		if base != nil {
 			shares = append(shares, r.Rate/base[i].Rate)
 		}
 	}
-	s.Rate, s.RateMin, s.RateMax, s.Share = load.Median(rates), slices.Min(rates), slices.Max(rates), load.Median(shares)
+	s.Rate = load.Median(rates)
+	s.RateMin = slices.Min(rates)
+	s.RateMax = slices.Max(rates)
+	s.Share = load.Median(shares)
 	s.FromAck, s.FromCall = medians(fromAck), medians(fromCall)
 }
 

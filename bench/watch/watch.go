@@ -100,7 +100,9 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	}
 	defer func() { err = errors.Join(err, m.close()) }()
 	r = newReport(o)
-	r.System, r.CPUs, r.InMemory = runtime.GOOS+"/"+runtime.GOARCH, runtime.NumCPU(), children.InMemory(m.group.Dir())
+	r.System = runtime.GOOS + "/" + runtime.GOARCH
+	r.CPUs = runtime.NumCPU()
+	r.InMemory = children.InMemory(m.group.Dir())
 	if err := m.start(ctx, r); err != nil {
 		return nil, err
 	}

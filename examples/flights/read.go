@@ -84,7 +84,9 @@ func locate(header []string) (at [5]int, err error) {
 
 func parse(row []string, at [5]int) (r Record, err error) {
 	// The reader reuses the slice of a row, but not the memory of its strings.
-	r.Date, r.Origin, r.Destination = row[at[0]], row[at[3]], row[at[4]]
+	r.Date = row[at[0]]
+	r.Origin = row[at[3]]
+	r.Destination = row[at[4]]
 	if r.Delay, err = strconv.Atoi(row[at[1]]); err != nil {
 		return r, fmt.Errorf("delay %q is not a whole number", row[at[1]])
 	}

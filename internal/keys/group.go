@@ -43,7 +43,8 @@ func (g GroupRule) split(key []byte) (group []byte, shared bool) {
 		n := 0
 		for i, b := range key {
 			if b == g.Delimiter {
-				if n++; n == g.Depth {
+				n++
+				if n == g.Depth {
 					return key[:i+1], true
 				}
 			}

@@ -37,8 +37,10 @@ func Check(want, got []Record, err error) error {
 // FromGo uses the Go client, with the same functions as ByHTTP.
 func FromGo(db *client.DB) Client {
 	return func(ctx context.Context, workload string, want []Record) (err error) {
-		r, got := want[0], table.Page[Record]{Records: make([]Record, 1)}
-		sell, order := client.NewFunc[Record, Record](workload), Record{ID: r.ID, Buyer: r.Buyer}
+		r := want[0]
+		got := table.Page[Record]{Records: make([]Record, 1)}
+		sell := client.NewFunc[Record, Record](workload)
+		order := Record{ID: r.ID, Buyer: r.Buyer}
 		switch workload {
 		case "reserve":
 			got.Records[0], err = sell.Call(ctx, db.Keyspace("seats").Home(tuple.MustPack(r.ID)), order)
@@ -87,12 +89,16 @@ func ByHTTP(conn net.Conn) Client {
 // time. That includes the view mine, because the TypeScript client cannot tell an app's views from its procedures.
 func request(workload string, r Record, until time.Time) []byte {
 	const protocol = " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive\r\n"
-	path, body, key, tenant := "/v1/call/"+workload+"?", "null", "", ""
+	path := "/v1/call/" + workload + "?"
+	body := "null"
+	key := ""
+	tenant := ""
 	switch workload {
 	case "key":
 		return fmt.Appendf(nil, "GET /v1/kv/default?key=%d"+protocol+"\r\n", r.ID)
 	case "get":
-		path, body = "/v1/txn", fmt.Sprintf(`{"then":[{"op":"table.get","table":"articles","key":[%d]}]}`, r.ID)
+		path = "/v1/txn"
+		body = fmt.Sprintf(`{"then":[{"op":"table.get","table":"articles","key":[%d]}]}`, r.ID)
 	case "list", "applist":
 		return fmt.Appendf(nil, "GET /v1/tables/%s/records?index=by-author&limit=10&equal=%d"+protocol+"\r\n", tables.Of(listed[workload]).Name(), r.Author)
 	case "reserve":
@@ -102,7 +108,8 @@ func request(workload string, r Record, until time.Time) []byte {
 	case "mine":
 		path = "/v1/call/tickets:mine"
 	case "tenants":
-		path, tenant = "/v1/call/tickets:tenants", `"hall":"`+r.Hall+`",`
+		path = "/v1/call/tickets:tenants"
+		tenant = `"hall":"` + r.Hall + `",`
 	}
 	if r.Buyer != nil {
 		body = fmt.Sprintf(`{%s"id":%d,"buyer":%q}`, tenant, r.ID, *r.Buyer)

@@ -138,7 +138,9 @@ func (s Size) putKeys(ctx context.Context, db *client.DB) (err error) {
 func build(ctx context.Context, locus, dir, source string) ([]byte, error) {
 	const script = `{ [ -d app ] || "$0" fn new --lang ts app; cd app; cat >main.ts; npm install --omit=dev --no-audit; "$0" fn build; } >&2; cat app.wasm`
 	cmd := exec.CommandContext(ctx, "sh", "-ec", script, locus)
-	cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader(source), new(strings.Builder)
+	cmd.Dir = dir
+	cmd.Stdin = strings.NewReader(source)
+	cmd.Stderr = new(strings.Builder)
 	module, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("building the functions: %w: %s", err, cmd.Stderr)
@@ -178,7 +180,8 @@ func insert(ctx context.Context, db *client.DB, t *table.Table[Record], from, to
 			if t == seats["tenants"] {
 				key = []any{r.Hall, r.ID}
 			}
-			records, keys = append(records, r), append(keys, key)
+			records = append(records, r)
+			keys = append(keys, key)
 		}
 		return tabledb.Runner(db).Transact(ctx, func(tx txn.Tx) error {
 			_, err := t.GetMany(tx, keys...)

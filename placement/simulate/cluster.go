@@ -133,7 +133,8 @@ func (c *Cluster) AddInRegion(n int, region, zone string) error {
 	for _, s := range c.Stores {
 		add.ID, add.Capacity = max(add.ID, s.ID), max(add.Capacity, s.Capacity)
 		if at := s.place(); at != (locality.Place{}) && add.place().Contains(at) && !s.Dead && !s.Leaving {
-			if inZone[at]++; inZone[at] == 1 {
+			inZone[at]++
+			if inZone[at] == 1 {
 				zones = append(zones, at)
 			}
 		}

@@ -13,7 +13,8 @@ import (
 // shrink gives all ranges a size, and allows them to merge.
 func shrink(c *Cluster, bytes uint64) {
 	for i := range c.Ranges {
-		if c.Ranges[i].Bytes = bytes; i > 0 {
+		c.Ranges[i].Bytes = bytes
+		if i > 0 {
 			c.Ranges[i-1].MergesWith = c.Ranges[i].ID
 		}
 	}

@@ -18,7 +18,9 @@ func settleInRegions(t *testing.T, rng *rand.Rand, c *Cluster) {
 	regions := []string{"eu", "us", "ap"}[:1+rng.IntN(3)]
 	for i := range c.Stores {
 		s := &c.Stores[i]
-		s.Region, s.Zone, s.Draining = regions[rng.IntN(len(regions))], fmt.Sprint(rng.IntN(3)), false
+		s.Region = regions[rng.IntN(len(regions))]
+		s.Zone = fmt.Sprint(rng.IntN(3))
+		s.Draining = false
 		s.Capacity = (1 + rng.Uint64N(3)) << 40
 		s.Available = s.Capacity / 2
 	}
@@ -86,7 +88,8 @@ func TestL40Growth(t *testing.T) {
 					require.NoError(t, c.Add(stores-3, ""))
 					for i := range c.Stores {
 						s := &c.Stores[i]
-						if s.Capacity, s.Available = 1<<40, 1<<39; kind == "larger disks" && s.ID > ids.StoreID(4) {
+						s.Capacity, s.Available = 1<<40, 1<<39
+						if kind == "larger disks" && s.ID > ids.StoreID(4) {
 							s.Capacity *= 2
 						}
 						if kind != "zones" {

@@ -104,7 +104,8 @@ func newWorld(c *Cluster, rate uint64) *world {
 		if s.Full {
 			v.MinFree = math.MaxUint64
 		}
-		if v.NearlyFull = v.Available < v.MinFree; s.Dead {
+		v.NearlyFull = v.Available < v.MinFree
+		if s.Dead {
 			v.State = placement.Dead
 		} else if !s.Leaving {
 			staying++
@@ -210,7 +211,9 @@ func (w *world) execute(op *locuspb.Operator) {
 
 // merge extends a range by its right neighbour, and removes that from the view.
 func (w *world) merge(left, right *placement.RangeView) {
-	left.Bytes, left.Work, left.Right = left.Bytes+right.Bytes, left.Work+right.Work, right.Right
+	left.Bytes = left.Bytes + right.Bytes
+	left.Work = left.Work + right.Work
+	left.Right = right.Right
 	w.result.Merges++
 	w.cooling = slices.DeleteFunc(w.cooling, func(c cooldown) bool { return c.id == right.Desc.ID })
 	last := len(w.view.Ranges) - 1
@@ -222,7 +225,8 @@ func (w *world) merge(left, right *placement.RangeView) {
 
 func (w *world) remove(r *placement.RangeView, id ids.ReplicaID) {
 	i := slices.IndexFunc(r.Desc.Replicas, func(rep topology.Replica) bool { return rep.ID == id })
-	if s := w.store(r.Desc.Replicas[i].Store); r.Progress[i].Match > 0 {
+	s := w.store(r.Desc.Replicas[i].Store)
+	if r.Progress[i].Match > 0 {
 		s.Available += r.Bytes
 		s.NearlyFull = s.Available < s.MinFree
 	} else {

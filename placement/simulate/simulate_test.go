@@ -93,7 +93,9 @@ func replicas(s Share) float64 { return float64(s.Replicas) }
 func TestL12WorkReachesAllStores(t *testing.T) {
 	c := even(t, rand.New(rand.NewPCG(3, 3)), 9, 180)
 	for i := range 18 {
-		c.Ranges[i].Voters, c.Ranges[i].Leader, c.Ranges[i].Work = []ids.StoreID{1, 2, 3}, 1, 300*time.Millisecond
+		c.Ranges[i].Voters = []ids.StoreID{1, 2, 3}
+		c.Ranges[i].Leader = 1
+		c.Ranges[i].Work = 300 * time.Millisecond
 	}
 	r, err := Run(t.Context(), c, DefaultRate)
 	require.NoError(t, err)

@@ -310,7 +310,8 @@ func (b *Badger) Close() error {
 	if err == nil {
 		err = b.damage.report(b.synced.close())
 	}
-	if released := b.lock.release(); err == nil {
+	released := b.lock.release()
+	if err == nil {
 		err = released
 	}
 	if err != nil {

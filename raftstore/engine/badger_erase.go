@@ -90,7 +90,8 @@ func (s *sweeper) sweep(ctx context.Context, level int) error {
 			s.tree.Release(level)
 			s.report()
 			s.tables.pacer.sleep(max(sweepPause, paced-worked))
-			began, s.written = time.Time{}, 0
+			began = time.Time{}
+			s.written = 0
 		}
 	}
 }

@@ -70,7 +70,8 @@ func (e *erasable) write(remove bool, numbers ...int) {
 		var ops []Op
 		for _, n := range part {
 			op := Op{Key: append(treeKey(n), mark("key", n)...), Delete: remove}
-			if delete(e.values, string(op.Key)); !remove {
+			delete(e.values, string(op.Key))
+			if !remove {
 				e.puts++
 				e.values[string(op.Key)] = mark("value", e.puts)
 				op.Value = append([]byte(mark("value", e.puts)), make([]byte, 1000)...)
@@ -153,7 +154,9 @@ func TestEraseLeavesNoTrace(t *testing.T) {
 			named[mark("key", n)] = ""
 		}
 
-		ended, began, slowest := make(chan error, 1), time.Now(), time.Duration(0)
+		ended := make(chan error, 1)
+		began := time.Now()
+		slowest := time.Duration(0)
 		go func() { ended <- e.erase(t.Context(), seq) }()
 		for ; len(ended) == 0; time.Sleep(10 * time.Millisecond) {
 			var ops []Op
@@ -187,7 +190,8 @@ func TestEraseWaitsForIterators(t *testing.T) {
 			// An iterator that is opened during the compaction of level 0 has the old table, but not the old memtable.
 			opened := make(chan Iterator, 1)
 			open := sync.OnceFunc(func() { opened <- e.NewIterator(IterOptions{Seq: seq}) })
-			if AfterEachTable(e.Badger, open); pinned == "memtable" {
+			AfterEachTable(e.Badger, open)
+			if pinned == "memtable" {
 				open()
 			}
 			ended := make(chan error, 1)
@@ -245,7 +249,8 @@ func TestEraseResumes(t *testing.T) {
 	})
 	go func() {
 		ended <- e.Erase(t.Context(), seq, func(left int64) {
-			if first.CompareAndSwap(0, left); left < first.Load()*3/4 {
+			first.CompareAndSwap(0, left)
+			if left < first.Load()*3/4 {
 				await()
 			}
 		})
@@ -323,7 +328,8 @@ func TestEraseLetsLevel0BeCompacted(t *testing.T) {
 	tree, compacted := e.tables.pacer.tree, false
 	var base []uint64
 	require.NoError(t, e.Erase(t.Context(), e.MaxSeq(), func(left int64) {
-		if now := tree.TableIDs(e.lastLevel() - 1); base == nil {
+		now := tree.TableIDs(e.lastLevel() - 1)
+		if base == nil {
 			base = now
 		} else if !compacted && left > 0 && !slices.Equal(base, now) {
 			require.NoError(t, e.flush(t.Context()))

@@ -67,7 +67,8 @@ func (it *badgerIterator) Next() {
 		return
 	}
 	if !it.passed {
-		if it.step(); it.takeNext() {
+		it.step()
+		if it.takeNext() {
 			return
 		}
 		it.skipVersions()
@@ -87,7 +88,9 @@ func (it *badgerIterator) takeNext() bool {
 		return false
 	}
 	r.Key = append(r.Key[:0], e.Key...)
-	r.Value, r.Version, r.Deleted = e.Value, v, false
+	r.Value = e.Value
+	r.Version = v
+	r.Deleted = false
 	return true
 }
 
@@ -132,7 +135,8 @@ func (it *badgerIterator) findVisible() {
 
 // checkMove fails the iterator if it has met a bad block, because the record that it found may be an outdated version.
 func (it *badgerIterator) checkMove() {
-	if it.err = it.engine.damage.err(); it.walk.Err != nil {
+	it.err = it.engine.damage.err()
+	if it.walk.Err != nil {
 		it.err = it.engine.damage.failRead(it.walk.Damaged, it.walk.Err)
 	}
 	if it.err != nil {
@@ -146,7 +150,8 @@ func (it *badgerIterator) pickForward() {
 		if it.passed = !it.take(); !it.passed {
 			return
 		}
-		if it.step(); !it.onKey() {
+		it.step()
+		if !it.onKey() {
 			return
 		}
 	}
@@ -158,7 +163,8 @@ func (it *badgerIterator) pickBackward() {
 	it.passed = true
 	for range maxSteps {
 		it.take()
-		if it.step(); !it.onKey() {
+		it.step()
+		if !it.onKey() {
 			return
 		}
 	}
@@ -173,7 +179,9 @@ func (it *badgerIterator) take() bool {
 		it.later = lower(it.later, ids.Seq(e.Version))
 		return false
 	}
-	r.Value, r.Version, r.Deleted = e.Value, ids.Seq(e.Version), e.Meta&lsm.MetaDeleted != 0
+	r.Value = e.Value
+	r.Version = ids.Seq(e.Version)
+	r.Deleted = e.Meta&lsm.MetaDeleted != 0
 	switch {
 	case r.Deleted:
 		r.Value = nil

@@ -127,7 +127,8 @@ func (b *Badger) open(o BadgerOptions) error {
 		b.synced.written(b.logs.active, b.tables.pacer.tree.MemTableVersion())
 		b.logs.onRotate()
 	}
-	if b.compression = o.Compression; !o.DeferCompression {
+	b.compression = o.Compression
+	if !o.DeferCompression {
 		b.StartCompression()
 	}
 	b.maxSeq.Store(b.db.MaxVersion())

@@ -136,7 +136,10 @@ func (m *memLogs) onRotate() {
 	m.rotating.Lock()
 	defer m.rotating.Unlock()
 	m.active++
-	m.filled, m.allocated, m.next = m.call, m.next, 0 // only a part of the current call can come after the rotation
+	// only a part of the current call can come after the rotation
+	m.filled = m.call
+	m.allocated = m.next
+	m.next = 0
 	err := m.tables.claimForFlush(tableBytes(m.full))
 	if err == nil && m.allocated < min(m.filled, logBytes(m.full)) { // the call fills more than one memtable
 		m.allocated, err = m.allocate(m.active, m.filled, 0)

@@ -36,7 +36,8 @@ func scanManifest(dir string, marks []memlog.Mark) (s manifestState, err error) 
 		if i == 0 {
 			copy(s.Nonce[:], record)
 		}
-		if s.End += int64(len(record)); len(record) > 8 {
+		s.End += int64(len(record))
+		if len(record) > 8 {
 			s.Seq++
 		} else if i > 0 {
 			s.zeroed++

@@ -39,7 +39,8 @@ func pollDir(dir string, made func(name string)) (io.Closer, error) {
 			}
 			now := make(map[string]bool, len(entries))
 			for _, e := range entries {
-				if now[e.Name()] = true; !known[e.Name()] {
+				now[e.Name()] = true
+				if !known[e.Name()] {
 					made(e.Name())
 				}
 			}

@@ -165,7 +165,8 @@ func BenchmarkScanRecord(b *testing.B) {
 				b.ReportAllocs()
 				left := int64(0)
 				for b.Loop() {
-					if left--; left > 0 {
+					left--
+					if left > 0 {
 						continue
 					}
 					res, err := engine.ScanPacked(e, o)

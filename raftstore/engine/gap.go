@@ -59,7 +59,8 @@ func (d *deadRun) next(it Iterator, key []byte) (g Gap, passed bool) {
 		it.Next()
 		return Gap{}, false
 	}
-	if d.n++; d.n == 1 {
+	d.n++
+	if d.n == 1 {
 		d.first, d.reportAt = append(d.first[:0], key...), missedFactor*d.threshold
 	}
 	if d.n%d.threshold != 0 {
@@ -160,7 +161,8 @@ func FindGap(e Engine, span keys.Span, seq ids.Seq, at hlc.Timestamp, visits int
 			found.Span.End, found.More = bytes.Clone(r.Key), true
 			return found, nil
 		}
-		if found.Dead++; found.Dead == 1 {
+		found.Dead++
+		if found.Dead == 1 {
 			found.Span.Start = bytes.Clone(r.Key)
 		}
 		found.From, found.Expired = max(found.From, r.Version), max(found.Expired, expires)

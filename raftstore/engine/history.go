@@ -100,7 +100,8 @@ func (s *Sample) Add(ts hlc.Timestamp, seq ids.Seq) {
 		s.skipped = s.stride - 1 // the first is kept
 	}
 	s.newest = sampled{ts, seq}
-	if s.skipped++; s.skipped < s.stride {
+	s.skipped++
+	if s.skipped < s.stride {
 		return
 	}
 	s.skipped = 0

@@ -75,7 +75,9 @@ func (p *past) inside(seq ids.Seq) bool {
 
 func TestSeqAtAgainstBruteForce(t *testing.T) {
 	t.Parallel()
-	found, floored, seeds := 0, 0, testflag.Size[int64](300, 1500)
+	found := 0
+	floored := 0
+	seeds := testflag.Size[int64](300, 1500)
 	for seed := int64(1); seed <= seeds; seed++ {
 		rng := rand.New(rand.NewSource(seed))
 		p := randomPast(rng)

@@ -60,7 +60,8 @@ func TestNoCompactionIsWrongOverDamage(t *testing.T) {
 	e, err := engine.OpenBadger(o)
 	require.NoError(t, err)
 	damage := sync.OnceFunc(func() { c.Damage.write(t, c.Table) })
-	if engine.AfterEachTable(e, damage); !c.During {
+	engine.AfterEachTable(e, damage)
+	if !c.During {
 		damage()
 	}
 	if err := e.Reclaim(); err != nil {

@@ -92,7 +92,9 @@ func (it *memIterator) findVisible(ok bool) {
 		}
 		v, found := k.at(it.o.Seq)
 		if found && it.o.selects(v.seq, v.deleted) {
-			it.valid, it.key, it.cur = true, k.key, v
+			it.valid = true
+			it.key = k.key
+			it.cur = v
 			return
 		}
 	}

@@ -42,10 +42,14 @@ func TestMemoryCrashKeepsSyncedAndWholeBatches(t *testing.T) {
 	}
 	require.EqualValues(t, synced, m.Durable())
 
-	holes, losses, alls := 0, 0, 0
+	holes := 0
+	losses := 0
+	alls := 0
 	for seed := int64(1); seed <= 300; seed++ {
 		c := m.Crash(rand.New(rand.NewSource(seed)))
-		kept, last, hole := 0, ids.Seq(0), false
+		kept := 0
+		last := ids.Seq(0)
+		hole := false
 		for seq := ids.Seq(1); seq <= total; seq++ {
 			v := fmt.Sprint(seq)
 			here := get(t, c, "a"+v, total) == v

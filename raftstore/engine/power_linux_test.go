@@ -72,7 +72,8 @@ func mountDisk(t *testing.T, power string, seed int64) *mountedDisk {
 	d.in, d.lines = in, bufio.NewReader(out)
 	t.Cleanup(func() {
 		require.NoError(t, in.Close())
-		if err := cmd.Wait(); !t.Skipped() {
+		err := cmd.Wait()
+		if !t.Skipped() {
 			require.NoError(t, err)
 		}
 	})

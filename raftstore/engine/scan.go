@@ -267,7 +267,10 @@ func (s *scan) flush(end []byte) bool {
 		s.stopped = !s.o.Blocks(Block{
 			Span: keys.Span{Start: s.start, End: end}, Batch: s.batch, Records: s.records, Prefixes: s.prefixes, Facts: s.facts,
 		})
-		s.start, s.records, s.prefixes, s.facts = end, 0, s.prefixes[:0], Facts{Later: s.later}
+		s.start = end
+		s.records = 0
+		s.prefixes = s.prefixes[:0]
+		s.facts = Facts{Later: s.later}
 	case len(s.batch) > 0:
 		s.stopped = !s.o.Yield(s.batch)
 	}

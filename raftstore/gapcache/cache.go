@@ -293,7 +293,9 @@ func (c *Cache) join(parts []*gap) {
 	whole := &gap{Gap: parts[0].Gap}
 	for _, p := range parts {
 		c.drop(p)
-		whole.From, whole.Expired, whole.dead = max(whole.From, p.From), max(whole.Expired, p.Expired), whole.dead+p.dead
+		whole.From = max(whole.From, p.From)
+		whole.Expired = max(whole.Expired, p.Expired)
+		whole.dead = whole.dead + p.dead
 	}
 	whole.Span.End = parts[len(parts)-1].Span.End
 	c.keep(whole)
@@ -304,7 +306,9 @@ func (c *Cache) Clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ordered.AsSet(c.mu.gaps).Clear()
-	c.mu.bytes, c.mu.stats.Dead, c.mu.hints = 0, 0, nil
+	c.mu.bytes = 0
+	c.mu.stats.Dead = 0
+	c.mu.hints = nil
 	if s := c.mu.search; s != nil {
 		s.written = s.Span.Start
 	}

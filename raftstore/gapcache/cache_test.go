@@ -68,7 +68,8 @@ func (w *world) step() bool {
 			return false
 		}
 		s, ok := w.c.Begin()
-		if w.wanted = ok; ok {
+		w.wanted = ok
+		if ok {
 			w.search = s
 		}
 	case w.found == nil:

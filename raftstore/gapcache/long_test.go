@@ -19,7 +19,8 @@ func TestReadersFindTheSame(t *testing.T) {
 	for seed := range uint64(300) {
 		w := newWorld(t, seed, 1+int(seed%3))
 		for range 400 {
-			switch i := w.rand.IntN(keyCount); w.rand.IntN(12) {
+			i := w.rand.IntN(keyCount)
+			switch w.rand.IntN(12) {
 			case 0:
 				w.commit(put(i, 0))
 			case 1:

@@ -66,7 +66,8 @@ func TestCompactCrashes(t *testing.T) {
 			ops := 0
 			m.SetHook(func(op vfs.Op, _ string) error {
 				if op != vfs.OpRead {
-					if ops++; ops > stop {
+					ops++
+					if ops > stop {
 						return syscall.EIO
 					}
 				}
@@ -236,7 +237,12 @@ func (c countingFile) WriteAt(b []byte, off int64) (int, error) {
 
 // TestBulkLoadIsWrittenOnce: large entries that are truncated in order are neither copied nor preceded by zeros.
 func TestBulkLoadIsWrittenOnce(t *testing.T) {
-	const segment, size, count, lag = 512 << 10, 40_000, 300, 20
+	const (
+		segment = 512 << 10
+		size    = 40_000
+		count   = 300
+		lag     = 20
+	)
 	written := 0
 	l, err := Open(Options{FS: countingFS{vfs.NewMemory(), &written}, Dir: testDir, SegmentSize: segment})
 	require.NoError(t, err)

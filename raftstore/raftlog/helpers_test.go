@@ -125,7 +125,8 @@ func (m *model) apply(b *Batch) {
 		m.write(&w)
 	}
 	for _, s := range b.Store {
-		if key := (storeKey{s.Kind, s.Key}); len(s.Value) > 0 {
+		key := (storeKey{s.Kind, s.Key})
+		if len(s.Value) > 0 {
 			m.store[key] = string(s.Value)
 		} else {
 			delete(m.store, key)
@@ -139,14 +140,19 @@ func (m *model) write(w *Write) {
 		g = &modelGroup{}
 		m.groups[w.Group] = g
 		if c := w.Create; c != nil {
-			g.before, g.term, g.commit, g.meta = c.Position, uint64(c.Term), uint64(c.Index), string(c.Meta)
+			g.before = c.Position
+			g.term = uint64(c.Term)
+			g.commit = uint64(c.Index)
+			g.meta = string(c.Meta)
 		}
 	}
 	if g == nil {
 		return
 	}
 	if r := w.Reset; r != nil {
-		g.before, g.entries, g.commit = *r, nil, uint64(r.Index)
+		g.before = *r
+		g.entries = nil
+		g.commit = uint64(r.Index)
 		if uint64(r.Term) > g.term {
 			g.term, g.vote = uint64(r.Term), 0
 		}
@@ -155,7 +161,9 @@ func (m *model) write(w *Write) {
 		g.entries = append(slices.Clone(g.entries[:e.GetIndex()-uint64(g.before.Index)-1]), e)
 	}
 	if hs := w.HardState; hs != nil {
-		g.term, g.vote, g.commit = hs.GetTerm(), hs.GetVote(), max(g.commit, hs.GetCommit())
+		g.term = hs.GetTerm()
+		g.vote = hs.GetVote()
+		g.commit = max(g.commit, hs.GetCommit())
 	}
 	g.commit = max(g.commit, uint64(w.Commit))
 	if p := w.Truncate; p != nil && p.Index > g.before.Index {

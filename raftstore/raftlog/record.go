@@ -200,7 +200,9 @@ func (r *record) decodeBody(rec []byte) error {
 		}
 		r.pos = decodePosition(body[8:])
 	case recordHardState:
-		r.pos.Term, r.vote, r.commit = ids.Term(le.Uint64(body)), le.Uint64(body[8:]), ids.Index(le.Uint64(body[16:]))
+		r.pos.Term = ids.Term(le.Uint64(body))
+		r.vote = le.Uint64(body[8:])
+		r.commit = ids.Index(le.Uint64(body[16:]))
 	case recordCommit:
 		r.commit = ids.Index(le.Uint64(body))
 	case recordStore:
@@ -238,7 +240,9 @@ type entryBox struct {
 // newEntry makes an entry of a decoded record. It copies the data.
 func newEntry(r *record) *raftpb.Entry {
 	box := &entryBox{index: uint64(r.pos.Index), term: uint64(r.pos.Term), typ: raftpb.EntryType(r.entryType)}
-	box.entry.Index, box.entry.Term, box.entry.Type = &box.index, &box.term, &box.typ
+	box.entry.Index = &box.index
+	box.entry.Term = &box.term
+	box.entry.Type = &box.typ
 	if len(r.data) > 0 {
 		box.entry.Data = append([]byte(nil), r.data...)
 	}

@@ -48,7 +48,9 @@ func (l *log) recover() error {
 	if err := r.checkComplete(); err != nil {
 		return err
 	}
-	l.active, l.off, l.zeroed = r.prev, r.end, r.end
+	l.active = r.prev
+	l.off = r.end
+	l.zeroed = r.end
 	if err := r.makeDurable(); err != nil {
 		return fmt.Errorf("raftlog: open: %w", err)
 	}

@@ -61,7 +61,10 @@ func (s *staging) group(id ids.RangeID, base *group) *staged {
 	}
 	*g = staged{id: id, terms: g.terms[:0]}
 	if base != nil {
-		g.base, g.exists, g.head, g.from = base, true, base.head, base.last+1
+		g.base = base
+		g.exists = true
+		g.head = base.head
+		g.from = base.last + 1
 	}
 	if s.groups == nil {
 		s.groups = map[ids.RangeID]*staged{}
@@ -87,7 +90,9 @@ func (g *staged) termAt(i ids.Index) ids.Term {
 // begin replaces the log by an empty one that begins after p.
 func (g *staged) begin(p Position) {
 	g.base, g.exists = nil, true
-	g.before, g.last, g.lastTerm = p, p.Index, p.Term
+	g.before = p
+	g.last = p.Index
+	g.lastTerm = p.Term
 	g.from, g.terms = p.Index+1, g.terms[:0]
 }
 
@@ -144,7 +149,10 @@ func (g *staged) create(r *record) bool {
 		return false
 	}
 	g.begin(r.pos)
-	g.term, g.vote, g.commit, g.meta = r.pos.Term, 0, r.pos.Index, slices.Clone(r.data)
+	g.term = r.pos.Term
+	g.vote = 0
+	g.commit = r.pos.Index
+	g.meta = slices.Clone(r.data)
 	return true
 }
 

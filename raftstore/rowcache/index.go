@@ -24,7 +24,8 @@ func (s slot) offset() int { return (int(uint32(s)) - 1) * align }
 func (x *index) home(tag uint32) int { return int(uint64(tag) * uint64(len(x.slots)) >> 32) }
 
 func (x *index) next(i int) int {
-	if i++; i < len(x.slots) {
+	i++
+	if i < len(x.slots) {
 		return i
 	}
 	return 0

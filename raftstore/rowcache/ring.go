@@ -163,6 +163,8 @@ func (g *ring) grow() bool {
 	if size <= len(g.buf) {
 		return false
 	}
-	g.buf, g.head, g.tail = make([]byte, size), 0, 0
+	g.buf = make([]byte, size)
+	g.head = 0
+	g.tail = 0
 	return true
 }

@@ -179,7 +179,8 @@ func TestD5AWriteDuringTheScan(t *testing.T) {
 		s.apply(put("da", "old", 0))
 		seq, n := s.seq, 0
 		s.between = func() {
-			if n++; n == when {
+			n++
+			if n == when {
 				s.apply(put("db", "new", 0))
 			}
 		}
@@ -210,7 +211,8 @@ func TestManyWritesDuringAScan(t *testing.T) {
 			}
 			seq, n := s.seq, 0
 			s.between = func() {
-				if n++; n == 8 {
+				n++
+				if n == 8 {
 					for i := range 4 * maxWrites {
 						s.apply(put(tc.key(i), "x", 0))
 					}

@@ -273,7 +273,8 @@ func (r *Cells) Claim(p *Piece, end []byte, b Bounds, read int) Ticket {
 	}
 	least := p.leastPart
 	if bytes.Equal(end, p.Span.End) {
-		if least = p.leastWhole; !p.ends {
+		least = p.leastWhole
+		if !p.ends {
 			return Ticket{}
 		}
 	}
@@ -291,7 +292,8 @@ func (r *Cells) Claim(p *Piece, end []byte, b Bounds, read int) Ticket {
 		return Ticket{}
 	}
 	defer c.trim()
-	if l.bytes = read; read < c.cellSize/minShare {
+	l.bytes = read
+	if read < c.cellSize/minShare {
 		if before := c.cellBefore(span.Start); before != nil && r.within.ContainsSpan(before.span) && (c.isSmall(before) || before == r.small) {
 			c.dropCell(before) // the next run makes one cell of both
 			c.dropCell(l)

@@ -139,7 +139,8 @@ func TestK2AWriteDuringTheRun(t *testing.T) {
 			}
 			seq, n := s.seq, 0
 			s.between = func() {
-				if n++; n == when {
+				n++
+				if n == when {
 					s.apply(put("d/kb", "new", 0))
 				}
 			}
@@ -162,7 +163,8 @@ func TestK2ManyWritesDuringTheRun(t *testing.T) {
 		s.apply(put("d/99", "newer", 0)) // so that the last cell has to be read
 		n = 0
 		s.between = func() {
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				for i := range maxWrites + 10 {
 					s.apply(del(fmt.Sprintf("d/00%05d", i)))
 				}

@@ -70,7 +70,8 @@ func TestColumnsStayWithinTheirShare(t *testing.T) {
 	for step := range 1000 {
 		i, name := rng.IntN(100), strconv.Itoa(rng.IntN(5))
 		r := c.BeginCells(cellsFrom(0), cellsFrom(0), name, 1, 1)
-		switch ticket := claimCell(r, i); step % 4 {
+		ticket := claimCell(r, i)
+		switch step % 4 {
 		case 0:
 			c.Applied([]engine.Batch{{Seq: 2, Ops: []engine.Op{{Key: cellKey(i)}}}})
 		case 1:
@@ -82,7 +83,8 @@ func TestColumnsStayWithinTheirShare(t *testing.T) {
 
 		var want Stats
 		ordered.AsSet(c.mu.cells).Scan(func(l *cell) bool {
-			if want.CellBytes += l.size(); l.table != nil {
+			want.CellBytes += l.size()
+			if l.table != nil {
 				require.Same(t, l, c.mu.tables[l.table.at])
 				want.CellBytes -= l.bare()
 				want.ColumnBytes += l.bare() + overhead

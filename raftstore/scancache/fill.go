@@ -174,7 +174,9 @@ func (b *block) size() int64 {
 // within returns the part of the block that lies in a span, and where that part ends. REQUIRES: the block contains the
 // span's start.
 func (b *block) within(span keys.Span) (part Part, next []byte) {
-	from, to, next := 0, len(b.batch), b.span.End
+	from := 0
+	to := len(b.batch)
+	next = b.span.End
 	if !bytes.Equal(span.Start, b.span.Start) {
 		from = b.offset(span.Start)
 	}

@@ -11,7 +11,7 @@ var ceilingMutations = []mutant{
 		{"read_ceiling.go", "c.evaluating != 0 {", "false {"},
 	}},
 	{name: "closing has no ceiling (C11)", byHand: ". TestC11ClosingNeedsNoEntryBelowTheCeiling", edits: []edit{
-		{"read_ceiling.go", "limit = min(want, c.at);", "limit = want;"},
+		{"read_ceiling.go", "limit = min(want, c.at)", "limit = want"},
 	}},
 	{name: "a split sets a ceiling (C11)", byHand: ". TestC11OnlyOrdinaryEntriesSetACeiling", edits: []edit{
 		{"read_ceiling.go", "e.Kind != entry.KindBatch || ", ""},

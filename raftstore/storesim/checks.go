@@ -65,7 +65,8 @@ func (n *Node) startChecker() {
 	var tick func()
 	tick = func() {
 		pause := 5 * time.Second
-		if ticks++; !c.checks.rarely || ticks%rareTicks == 0 {
+		ticks++
+		if !c.checks.rarely || ticks%rareTicks == 0 {
 			pause = n.checker.Tick(c.nodeInfos())
 		}
 		proc.After(pause, "checker", tick)
@@ -99,7 +100,9 @@ func (h checkHost) ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done fun
 
 // Ask carries request and response like any message, so they may be lost, late or duplicated.
 func (h checkHost) Ask(to ids.StoreID, req *locuspb.DigestRangeRequest, done func(*locuspb.DigestRangeResponse, error)) {
-	c, from, answered := h.n.c, h.n.ID, false
+	c := h.n.c
+	from := h.n.ID
+	answered := false
 	answer := func(resp *locuspb.DigestRangeResponse, err error) {
 		if !answered && !h.proc.Ended() {
 			answered = true

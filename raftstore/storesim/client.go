@@ -151,7 +151,9 @@ func (cl *Client) draw() (ophistory.Input, *locuspb.Request, []byte) {
 		return in, mutation(&locuspb.Mutation{Delete: true}), key
 	case x < 80:
 		old, at := cl.lastSeen(key)
-		in.Kind, in.Old, in.New = ophistory.CompareAndSwap, old, ophistory.Of(value)
+		in.Kind = ophistory.CompareAndSwap
+		in.Old = old
+		in.New = ophistory.Of(value)
 		cond := &locuspb.Condition{Key: key, Kind: locuspb.Condition_ABSENT}
 		if old.Exists && at != 0 && x%2 == 0 {
 			// A timestamp names one version, so the history treats a condition on it as one on the value (rule A5).

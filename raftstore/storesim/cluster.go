@@ -105,7 +105,9 @@ func newCluster(w *sim.World, n int, f Faults, logger *slog.Logger) (*Cluster, e
 		logger: logger, ledger: newLedger(), versions: make(versions),
 		holds: holds{confirmed: make(map[hlc.Timestamp]map[ids.StoreID]bool), granted: make(map[hlc.Timestamp]bool)},
 	}
-	c.watch, c.lull, c.retention = newWatch(c), &lull{}, retentions[w.Rand.IntN(len(retentions))]
+	c.watch = newWatch(c)
+	c.lull = &lull{}
+	c.retention = retentions[w.Rand.IntN(len(retentions))]
 	c.logBytes = []int64{8 << 10, 8 << 10, 512}[w.Rand.IntN(3)]
 	c.onMergeStep = func(*topology.Descriptor, merge.Phase) {}
 	c.checks.digests = make(map[checkedState]storeDigest)

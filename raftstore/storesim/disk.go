@@ -47,7 +47,9 @@ func (n *Node) heal() {
 // that was sent too early becomes visible as a loss. The crash only happens if the callback still returns true then.
 // The callback after is called after the crash.
 func (n *Node) crashInWrite(still func() bool, after func()) {
-	w, proc, written := n.c.W, n.proc, false
+	w := n.c.W
+	proc := n.proc
+	written := false
 	n.files.SetHook(func(op vfs.Op, name string) error {
 		if op == vfs.OpWrite && strings.HasPrefix(name, logDir) && path.Base(name) != "SYNCED" && !written {
 			written = true

@@ -95,7 +95,11 @@ func (f *follower) then(err error, next func()) {
 // step takes a step from done. Some steps come again later.
 func (f *follower) step(s raftstore.Follow, next func(raftstore.Followed)) {
 	c := f.s.r.c
-	s.Job, s.Span, s.Deadline, s.Revision, s.Done = f.job.name, jobSpan, f.s.grant(), f.saved.Revision, f.done
+	s.Job = f.job.name
+	s.Span = jobSpan
+	s.Deadline = f.s.grant()
+	s.Revision = f.saved.Revision
+	s.Done = f.done
 	if s.Restart {
 		f.job.gaps = append(f.job.gaps, gap{f.done.Span(), f.saved.Frontier.Oldest(), s.Deadline})
 	}

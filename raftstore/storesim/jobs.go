@@ -174,7 +174,10 @@ func (j *jobs) id() []byte { return fmt.Append(nil, "job", j.number) }
 
 func (j *jobs) begin() {
 	j.number++
-	j.seen, j.done, j.forgot, j.count = make(map[ids.RangeID]raftstore.Progress), nil, nil, nil
+	j.seen = make(map[ids.RangeID]raftstore.Progress)
+	j.done = nil
+	j.forgot = nil
+	j.count = nil
 	j.r.c.Stats.Jobs++
 	if w, _ := j.current(); w.Rows == nil {
 		j.added++
@@ -266,7 +269,8 @@ func (j *jobs) send(n *Node, id ids.RangeID) {
 		}
 	}
 	take(step)
-	if proc := n.proc; w.Chance(0.2) { // the same step comes again
+	proc := n.proc
+	if w.Chance(0.2) { // the same step comes again
 		w.After(w.Between(0, 20*time.Second), "late step", func() {
 			if n.proc == proc && n.Up() {
 				take(step)
@@ -303,7 +307,8 @@ func (j *jobs) countNext(n *Node, id ids.RangeID) {
 			for _, k := range p.SkippedKeys {
 				c.listed = append(c.listed, k.Key)
 			}
-			if c.rest.Start = p.Span.End; c.rest.Empty() {
+			c.rest.Start = p.Span.End
+			if c.rest.Empty() {
 				j.checkCount(c)
 			}
 		}

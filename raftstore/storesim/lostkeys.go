@@ -135,7 +135,9 @@ func (r *run) leaseholderOf(id ids.RangeID) *Node {
 
 // probe asks the victim for a lost key again and again, from the verdict on.
 func (r *run) probe(l *loss) {
-	c, w, n := r.c, r.c.W, l.victim
+	c := r.c
+	w := r.c.W
+	n := l.victim
 	w.After(w.Between(time.Millisecond, 100*time.Millisecond), "probe", func() {
 		defer r.probe(l)
 		if !n.Up() || l.marked != n.proc {

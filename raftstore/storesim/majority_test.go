@@ -150,7 +150,9 @@ func (m *majorityLoss) write(n *Node, key []byte, value int) {
 	if !ok || !info.Leaseholder {
 		return
 	}
-	d, store, log := info.Descriptor, n.Store, n.log
+	d := info.Descriptor
+	store := n.Store
+	log := n.log
 	op := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: []byte(strconv.Itoa(value))}}}
 	store.Do(&locuspb.Request{RangeId: uint64(d.ID), BoundsEpoch: d.Epoch.Bounds, Op: &locuspb.Request_Write{Write: op}}, 0, func(resp *locuspb.Response) {
 		if resp.Error != nil {
@@ -169,7 +171,8 @@ func (m *majorityLoss) destroy() {
 	m.watching = false
 	remain := 1 + w.Rand.IntN(len(c.Nodes)/2)
 	for i, at := range w.Rand.Perm(len(c.Nodes)) {
-		if n := c.Nodes[at]; i < remain {
+		n := c.Nodes[at]
+		if i < remain {
 			m.left = append(m.left, n)
 		} else {
 			n.Crash()
@@ -193,7 +196,8 @@ func (m *majorityLoss) analyze() *recovery.Analysis {
 	var all []*locuspb.SurveyStoreResponse
 	for _, n := range m.left {
 		n.Store.Survey(func(s *locuspb.SurveyStoreResponse) {
-			if all = append(all, s); len(s.Excluded) == 0 {
+			all = append(all, s)
+			if len(s.Excluded) == 0 {
 				n.Store.Exclude(m.gone, func() {})
 			}
 		})

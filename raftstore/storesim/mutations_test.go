@@ -95,7 +95,7 @@ var mutations = []mutant{
 		{"replica_operators.go", "ID: n.NextReplica, Role: topology.Learner", "ID: n.Replicas[len(n.Replicas)-1].ID + 1, Role: topology.Learner"},
 	}},
 	{name: "reads at the engine's newest sequence (D1)", seeds: 20, edits: []edit{
-		{"read.go", "v.seq, v.rows, v.count = r.store.holds.Acquire(s.visible), s.rowsAt(published), s.applied.Count", "v.seq, v.count, _ = r.store.holds.Acquire(r.store.engine.MaxSeq()), s.applied.Count, published"},
+		{"read.go", "Acquire(s.visible)\n\t\tv.rows = s.rowsAt(published)\n", "Acquire(r.store.engine.MaxSeq())\n"},
 	}},
 	{name: "a child begins without its parent's clock (C1)", seeds: 20, edits: []edit{
 		{"replica_split.go", "TS: o.entry.TS, Closed: o.entry.TS,\n", "\n"},

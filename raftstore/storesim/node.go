@@ -105,7 +105,9 @@ func (n *Node) Start() error {
 	n.mayEvaluate, n.led = 0, 0
 	proc := n.c.W.NewProcess(n.delays())
 	proc.Stepped = func(kind string) { n.c.watch.stepped(n, kind) }
-	n.proc, n.fatal, n.disk.snapshot = proc, nil, ""
+	n.proc = proc
+	n.fatal = nil
+	n.disk.snapshot = ""
 	store, err := n.open(proc)
 	if err != nil {
 		proc.End()
@@ -241,7 +243,9 @@ func (n *Node) lose(rng *rand.Rand) {
 	for _, c := range n.connections {
 		c.broken()
 	}
-	n.Store, n.log, n.connections = nil, nil, nil
+	n.Store = nil
+	n.log = nil
+	n.connections = nil
 }
 
 // ledRanges counts the ranges of which the store is the leaseholder.

@@ -193,7 +193,9 @@ func (x *watch) described(d *topology.Descriptor, leader ids.StoreID) {
 		return
 	}
 	x.endSuperseded(d)
-	x.newest[d.ID], x.sorted, x.changed = d, nil, true
+	x.newest[d.ID] = d
+	x.sorted = nil
+	x.changed = true
 	if x.c.onJoint != nil && d.Joint() {
 		x.c.onJoint(d, leader)
 	}

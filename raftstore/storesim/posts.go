@@ -180,7 +180,9 @@ func (p *postPair) count(value []byte) uint64 {
 
 // post implements raftstore.Options.Carry. A request may be lost, come twice, or come again minutes later.
 func (n *Node) post(req *locuspb.Request, done func(*locuspb.Response)) {
-	c, proc, answered := n.c, n.proc, false
+	c := n.c
+	proc := n.proc
+	answered := false
 	answer := func(resp *locuspb.Response) {
 		if !answered {
 			answered = true

@@ -11,7 +11,7 @@ func init() {
 		{"renewals never end (T21)", "TestT21ReservationsEnd", edit{"internal/reserve/table.go", " || now-r.since >= MaxLife", ""}},
 		{"a commit outwaits its client (T22)", "TestT22ACommitThatIsHeldUpConflicts", edit{"txn_reserve_write.go", " && ms > 0 &&", " && false &&"}},
 		{"the waits of a backlog add up (T5)", "TestT5ABacklogOutlastsLocks", edit{"txn_waitqueue.go", " && !c.wait.postponed", ""}},
-		{"a backlog overflows the lock wait queue (T5)", "TestT5ABacklogOutlastsLocks", edit{"eval_postpone.go", "c.backlog = true;", ""}},
+		{"a backlog overflows the lock wait queue (T5)", "TestT5ABacklogOutlastsLocks", edit{"eval_postpone.go", "c.backlog = true", ""}},
 		{"a digest omits the value (T30)", "TestT30ALostWriteIsAConflict", edit{"txn_proposed.go", "\th.Write(r.Value)\n", ""}},
 		{"a digest omits the expiry (T30)", "TestT30ALostWriteIsAConflict", edit{"txn_proposed.go", "uint64(r.Expires)", "0"}},
 		{"an older node validates a proposed timestamp (T30)", "TestT30ALostWriteIsAConflict", edit{"../internal/protocol/message/message.go", "timestamp = math.MaxUint64", "_ = uint64(math.MaxUint64)"}},

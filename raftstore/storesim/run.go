@@ -86,7 +86,9 @@ func Run(o Options) (Result, error) {
 	c.probedPeers = []int{1, 0, o.Stores / 2, 0}[o.Seed/2%4]
 	c.tailBytes = []int64{1, 2 << 10, 1 << 20}[w.Rand.IntN(3)]
 	c.quotas = o.Seed%2 == 1
-	c.onStop, c.onJoint, c.onMergeStep = r.storeStopped, r.isolateJointLeader, r.mergeStepped
+	c.onStop = r.storeStopped
+	c.onJoint = r.isolateJointLeader
+	c.onMergeStep = r.mergeStepped
 	err = r.guarded()
 	for _, n := range c.Nodes {
 		if n.Up() {
@@ -247,7 +249,10 @@ func (r *run) settle() error {
 	c, w := r.c, r.c.W
 	c.Heal()
 	c.stranded, r.evicted = 0, 0
-	c.Faults.Drop, c.Faults.Duplicate, c.Faults.Late, c.Faults.DamagedSnapshot = 0, 0, 0, 0
+	c.Faults.Drop = 0
+	c.Faults.Duplicate = 0
+	c.Faults.Late = 0
+	c.Faults.DamagedSnapshot = 0
 	c.Faults.Skew /= 4 // so that every store may lead
 	for _, n := range c.Nodes {
 		if n.lost {

@@ -141,7 +141,8 @@ func (cl *Client) freshOfAll(done func(clientcore.Done)) {
 				resp, _ := n.Store.StoreClock(&locuspb.StoreClockRequest{})
 				round.Add(n.ID, resp)
 			}
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				finish()
 			}
 		})
@@ -194,7 +195,8 @@ func (cl *Client) readAll(t hlc.Timestamp) {
 			if d.Err == nil {
 				cl.found(t, key, d.Response.GetGet(), "a get")
 			}
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				cl.rest()
 			}
 		})

@@ -92,14 +92,18 @@ func (t *teller) rest() {
 
 // read gets keys at the same time, linearizably or at a timestamp. It calls f unless one fails; then the teller rests.
 func (t *teller) read(wanted [][]byte, ts hlc.Timestamp, f func(map[string]*locuspb.GetResponse)) {
-	got, left, failed := make(map[string]*locuspb.GetResponse), len(wanted), false
+	got := make(map[string]*locuspb.GetResponse)
+	left := len(wanted)
+	failed := false
 	for _, key := range wanted {
 		req := &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}}
-		if req.GetGet().Validity = ts == 0 && t.r.c.W.Chance(0.3); ts != 0 {
+		req.GetGet().Validity = ts == 0 && t.r.c.W.Chance(0.3)
+		if ts != 0 {
 			req.Consistency = at(ts)
 		}
 		t.cl.submit(clientcore.Op{Request: req}, func(d clientcore.Done) {
-			if failed = failed || d.Err != nil; d.Err == nil {
+			failed = failed || d.Err != nil
+			if d.Err == nil {
 				got[string(key)] = d.Response.GetGet()
 				t.saw(key, hlc.Timestamp(d.Response.Timestamp), hlc.Timestamp(d.Response.GetGet().GetTimestamp()), "a get")
 				if _, until := message.Validity(d.Response); until > hlc.Timestamp(d.Response.Timestamp) {
@@ -107,7 +111,8 @@ func (t *teller) read(wanted [][]byte, ts hlc.Timestamp, f func(map[string]*locu
 					t.saw(key, until, hlc.Timestamp(d.Response.GetGet().GetTimestamp()), "a get with its validity")
 				}
 			}
-			if left--; left == 0 && failed {
+			left--
+			if left == 0 && failed {
 				t.rest()
 			} else if left == 0 {
 				f(got)
@@ -128,7 +133,8 @@ func readsOf(got map[string]*locuspb.GetResponse) (reads []*locuspb.Read) {
 // Some transactions commit as procedures do: with a result, and anchored at a key that they need not use.
 func (t *teller) commit(tx *locuspb.TransactRequest, written [][]byte, f func(ophistory.Outcome)) {
 	stats := &t.r.c.Stats
-	if tx.Txn = t.txn; tx.Call == nil && t.r.c.W.Chance(0.25) {
+	tx.Txn = t.txn
+	if tx.Call == nil && t.r.c.W.Chance(0.25) {
 		_, result := t.newNumber()
 		tx.Anchor, tx.Outcome = t.draw(t.accounts, 1)[0], &locuspb.Outcome{Result: &locuspb.CallResponse{Result: result}}
 	}
@@ -315,7 +321,8 @@ func (t *teller) appendAndRead() {
 		var written [][]byte
 		for _, key := range lists {
 			old := got[string(key)].GetValue()
-			if steps = append(steps, ophistory.Step{Key: string(key), List: listOf(old)}); w.Chance(0.6) {
+			steps = append(steps, ophistory.Step{Key: string(key), List: listOf(old)})
+			if w.Chance(0.6) {
 				n, encoded := t.newNumber()
 				steps, written = append(steps, ophistory.Step{Key: string(key), Append: n}), append(written, key)
 				tx.Mutations = append(tx.Mutations, &locuspb.Mutation{Key: key, Value: slices.Concat(old, encoded)})

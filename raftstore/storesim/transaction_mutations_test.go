@@ -163,10 +163,10 @@ var transactionMutations = []mutant{
 		{"txn_unlock.go", "\t\ts.forgetWhenDue(r, d, done)\n", "\t\tdone(0)\n"},
 	}},
 	{name: "a split gives the child no locks (R7)", byHand: ". TestSplitDividesALock", edits: []edit{
-		{"replica_split.go", "r.apply.locks, r.history = c.state, c.desc, c.locks, c.history", "r.history = c.state, c.desc, c.history"},
+		{"replica_split.go", "\tr.apply.locks = c.locks\n", ""},
 	}},
 	{name: "a snapshot brings no locks", seeds: 40, edits: []edit{
-		{"snapshot_ingest.go", "\tr.apply.state, r.apply.desc, r.apply.locks = g.applied, g.desc, held\n", "\tr.apply.state, r.apply.desc, r.apply.locks, held = g.applied, g.desc, nil, nil\n"},
+		{"snapshot_ingest.go", "\tr.apply.locks = held\n", "\tr.apply.locks, held = nil, nil\n"},
 	}},
 	{name: "a shared lock stops no write (serializability)", byHand: ". TestSharedLockPreventsWriteSkew", edits: []edit{
 		{"internal/locks/table.go", "\t\tif slices.ContainsFunc(c.Writes, l.Reading) {", "\t\tif false && slices.ContainsFunc(c.Writes, l.Reading) {"},

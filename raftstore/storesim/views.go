@@ -55,7 +55,8 @@ func (cl *Client) checkView(v raftstore.View, d *topology.Descriptor) error {
 		}
 	}
 	if n := len(inside); n > 0 && cl.c.W.Chance(0.5) { // begin or end at one of the keys
-		if at := inside[cl.c.W.Rand.IntN(n)]; cl.c.W.Chance(0.5) {
+		at := inside[cl.c.W.Rand.IntN(n)]
+		if cl.c.W.Chance(0.5) {
 			span.Start = at
 		} else {
 			span.End = at
@@ -78,7 +79,9 @@ func (cl *Client) checkView(v raftstore.View, d *topology.Descriptor) error {
 				continue
 			}
 			c := seen[string(key)]
-			c.key, c.at, c.who = string(key), v.Timestamp(), fmt.Sprintf("client %d, a view", cl.id)
+			c.key = string(key)
+			c.at = v.Timestamp()
+			c.who = fmt.Sprintf("client %d, a view", cl.id)
 			cl.c.ledger.saw(c)
 		}
 	}

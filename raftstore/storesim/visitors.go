@@ -267,10 +267,12 @@ func (v *visitor) incrementOnce() {
 			if sum != 1 {
 				v.r.c.violate(fmt.Errorf("B1: visitor %d's only increment, sent under one name, came to %d", v.id, sum))
 			}
-			if v.done = 1; v.sum != 0 {
+			v.done = 1
+			if v.sum != 0 {
 				v.r.c.Stats.Repeated++
 			}
-			if v.sum = sum; !died {
+			v.sum = sum
+			if !died {
 				v.later(0, "has paid", v.end)
 			}
 			return
@@ -327,7 +329,9 @@ func (v *visitor) effects() {
 
 // send sends an attempt to a store, possibly hours late, and the answer back. Either may be lost.
 func (v *visitor) send(to ids.StoreID, req *locuspb.Request) {
-	c, w, process := v.r.c, v.r.c.W, v.process
+	c := v.r.c
+	w := v.r.c.W
+	process := v.process
 	d, ok := c.latency(0, to)
 	n := c.node(to)
 	if n == nil || !n.Up() {

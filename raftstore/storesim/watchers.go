@@ -249,7 +249,9 @@ func (x *watcher) stop() {
 	for _, id := range x.underWay {
 		x.cl.core.Cancel(x.r.c.W.Now(), id, errLeft)
 	}
-	x.feed, x.underWay, x.busy = nil, nil, false
+	x.feed = nil
+	x.underWay = nil
+	x.busy = false
 	x.cl.effects()
 }
 
@@ -278,7 +280,9 @@ func (x *watcher) end() {
 
 // send carries a request over a connection, which reports a lost message or the end of the store's process by breaking.
 func (x *watcher) send(s clientcore.Send) {
-	c, w, cl := x.r.c, x.r.c.W, x.cl
+	c := x.r.c
+	w := x.r.c.W
+	cl := x.cl
 	req, n := proto.Clone(s.Request).(*locuspb.Request), c.node(s.Store)
 	broken := func() {
 		w.After(w.Between(0, 50*time.Millisecond), "connection failed", func() {

@@ -126,7 +126,8 @@ func (s *standing) checkWindows() error {
 					due = append(due, p.name)
 				}
 			}
-			if slices.Sort(due); !slices.Equal(got, due) {
+			slices.Sort(due)
+			if !slices.Equal(got, due) {
 				return fmt.Errorf("V4: result %d of %d of the window that ends at %s has the puts %v, not %v", i+1, len(results), end, got, due)
 			}
 		}

@@ -34,13 +34,16 @@ func (c *catalog) named(name string) []*locuspb.Keyspace {
 
 // copy returns a catalog that can be changed without effect on c.
 func (c catalog) copy() catalog {
-	c.byID, c.byName, c.namedAt = ordered.CopyMap(&c.byID), ordered.CopyMap(&c.byName), ordered.CopyMap(&c.namedAt)
+	c.byID = ordered.CopyMap(&c.byID)
+	c.byName = ordered.CopyMap(&c.byName)
+	c.namedAt = ordered.CopyMap(&c.namedAt)
 	return c
 }
 
 // with returns a copy that has the keyspaces of a page.
 func (c catalog) with(p *locuspb.MapPage) catalog {
-	if c = c.copy(); p.FirstKeyspaces {
+	c = c.copy()
+	if p.FirstKeyspaces {
 		c = catalog{maxID: c.maxID}
 	}
 	for _, k := range p.Keyspaces {
@@ -74,7 +77,8 @@ func (c *catalog) remove(id ids.KeyspaceID) {
 		return
 	}
 	rest := slices.DeleteFunc(slices.Clone(c.named(old.GetName())), func(k *locuspb.Keyspace) bool { return k == old })
-	if ordered.AsMap(&c.byName).Set(old.GetName(), rest); len(rest) == 0 {
+	ordered.AsMap(&c.byName).Set(old.GetName(), rest)
+	if len(rest) == 0 {
 		ordered.AsMap(&c.byName).Delete(old.GetName())
 	}
 	c.countNamedAt(old.GetNamedAt(), -1)
@@ -83,7 +87,8 @@ func (c *catalog) remove(id ids.KeyspaceID) {
 func (c *catalog) countNamedAt(at uint64, change int) {
 	counts := ordered.AsMap(&c.namedAt)
 	n, _ := counts.Get(at)
-	if counts.Set(at, n+change); n+change == 0 {
+	counts.Set(at, n+change)
+	if n+change == 0 {
 		counts.Delete(at)
 	}
 }

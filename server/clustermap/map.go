@@ -93,12 +93,15 @@ func (m *Map) Apply(r *locuspb.HeartbeatResponse) (current bool) {
 		p = &locuspb.MapPage{Keyspaces: r.Keyspaces, FirstKeyspaces: true}
 	}
 	if p != nil {
-		if m.incoming = new(cmp.Or(m.incoming, &next.keyspaces).with(p)); !p.MoreKeyspaces { // rule L33
+		m.incoming = new(cmp.Or(m.incoming, &next.keyspaces).with(p))
+		if !p.MoreKeyspaces { // rule L33
 			next.keyspaces, m.incoming = *m.incoming, nil
 		}
 	}
 	if r.FunctionsTag == 0 || r.FunctionsTag != next.functionsTag { // otherwise the answer leaves the list out
-		next.functions, next.functionsTag, next.byName = r.Functions, r.FunctionsTag, functionsByName(r.Functions)
+		next.functions = r.Functions
+		next.functionsTag = r.FunctionsTag
+		next.byName = functionsByName(r.Functions)
 	}
 	return true
 }
@@ -221,7 +224,8 @@ func (m *Map) Tail(span keys.Span, n uint64) keys.Span {
 		if !p.span.Overlaps(span) {
 			return bytes.Equal(p.span.Start, span.End)
 		}
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			span.Start = p.span.Intersect(span).Start
 		}
 		return n > 0

@@ -105,10 +105,14 @@ func (t *ranges) newer(heard api.Route) (api.Route, bool) {
 		out.Descriptor, changed = heard.Descriptor, true
 	}
 	if heard.Leaseholder != 0 && (heard.Term > k.Term || heard.Term == k.Term && k.Leaseholder != heard.Leaseholder) {
-		out.Leaseholder, out.Term, changed = heard.Leaseholder, heard.Term, true
+		out.Leaseholder = heard.Leaseholder
+		out.Term = heard.Term
+		changed = true
 	}
 	if heard.Bytes != 0 && heard.Bytes != k.Bytes {
-		out.Bytes, out.Records, changed = heard.Bytes, heard.Records, true
+		out.Bytes = heard.Bytes
+		out.Records = heard.Records
+		changed = true
 	}
 	return out, changed
 }

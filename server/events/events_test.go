@@ -66,7 +66,9 @@ func (r *onePage) Follow(f *raftstore.Follow) (raftstore.Followed, error) {
 		return raftstore.Followed{Progress: r.saved, Err: r.failures[len(r.buried)-1], Burying: f.Calls.Bury}, nil
 	}
 	r.steps = append(r.steps, f.Parts)
-	r.saved.Revision, r.saved.Frontier, r.saved.Late = r.saved.Revision+1, f.Done, r.saved.Late+f.Counts.Late
+	r.saved.Revision = r.saved.Revision + 1
+	r.saved.Frontier = f.Done
+	r.saved.Late = r.saved.Late + f.Counts.Late
 	return raftstore.Followed{Progress: r.saved}, nil
 }
 

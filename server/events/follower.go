@@ -122,7 +122,9 @@ func Read(ctx context.Context, r Reader, job *locuspb.Job, done frontier.Frontie
 	// The wait is rounded up, or the caller would spin until its time is over.
 	req.WaitMs = (wait + time.Millisecond - 1).Milliseconds()
 	if t != nil { // a window job has no use for the deletes that a condition makes of puts, and applies it by itself
-		req.Where, req.Previous, req.Expiries = job.Work.Options.Where, t.Previous, t.Expiries
+		req.Where = job.Work.Options.Where
+		req.Previous = t.Previous
+		req.Expiries = t.Expiries
 	}
 	req.Causes = true
 	page, err := r.Changes(ctx, req)

@@ -104,7 +104,9 @@ func (r *Results) ask(job string, w *watermark) {
 	defer cancel()
 	at, ended := r.survey(ctx, job)
 	r.mu.Lock()
-	w.at, w.ended, w.surveyed = max(w.at, at), ended, time.Now()
+	w.at = max(w.at, at)
+	w.ended = ended
+	w.surveyed = time.Now()
 	at, waiting := w.at, w.waiting
 	w.waiting = nil
 	r.mu.Unlock()

@@ -100,7 +100,9 @@ func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) err
 			return err
 		}
 		calls := t.calls
-		calls.Page, calls.Taken, calls.Most = page, taken, most
+		calls.Page = page
+		calls.Taken = taken
+		calls.Most = most
 		out, err := t.step(&raftstore.Follow{Calls: &calls})
 		if err != nil || out.Stale {
 			return err
@@ -108,7 +110,9 @@ func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) err
 		if out.Taken > taken {
 			t.failures, t.conflicts = 0, 0
 		}
-		t.unspent, taken, t.calls.Bury = max(0, most-(out.Taken-taken)), out.Taken, out.Burying
+		t.unspent = max(0, most-(out.Taken-taken))
+		taken = out.Taken
+		t.calls.Bury = out.Burying
 		if out.Err != nil {
 			t.failed(out.Err)
 		}
@@ -120,7 +124,8 @@ func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) err
 // failed waits after a call that has failed. The last attempt makes a dead task of the change.
 func (t *trigger) failed(err error) {
 	if err == raftstore.ErrConflict {
-		if t.conflicts++; t.conflicts%conflictsInARow != 0 {
+		t.conflicts++
+		if t.conflicts%conflictsInARow != 0 {
 			return
 		}
 	}
@@ -140,7 +145,9 @@ func RetriedChange(c *locuspb.Change, truncated bool) []byte {
 
 // argumentOf completes the argument of a trigger's function, and encodes it.
 func argumentOf(c *locuspb.Change, change udf.Change) []byte {
-	change.Value, change.Deleted, change.Previous = c.Value, c.Deleted, c.Previous
+	change.Value = c.Value
+	change.Deleted = c.Deleted
+	change.Previous = c.Previous
 	change.Timestamp, change.Expires = udf.Timestamp(c.Timestamp), udf.Timestamp(c.Expires)
 	if !c.Deleted && c.Value == nil {
 		change.Value = []byte{}

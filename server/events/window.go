@@ -144,13 +144,16 @@ func (w *window) fold(c *locuspb.Change) error {
 	if err := w.checkPlace(committed); err != nil {
 		return err
 	}
-	slide, late, counted := cmp.Or(w.SlideMs, w.SizeMs), false, false
+	slide := cmp.Or(w.SlideMs, w.SizeMs)
+	late := false
+	counted := false
 	for start := at - (at%slide+slide)%slide; start > at-w.SizeMs; start -= slide {
 		if committed >= start+w.SizeMs+w.LatenessMs {
 			late = true
 			continue
 		}
-		if p := w.partOf(c.Key, start); w.bytes > 2*raftstore.MaxPartsBytes { // no step has room, so the memory is spared
+		p := w.partOf(c.Key, start)
+		if w.bytes > 2*raftstore.MaxPartsBytes { // no step has room, so the memory is spared
 			p.Error = errLargePut.Error()
 		} else {
 			w.bytes += p.totals.Add(key, c.Value)
@@ -219,7 +222,10 @@ func (w *window) send(ctx context.Context) (stale bool, err error) {
 
 func (w *window) clear() {
 	clear(w.parts)
-	w.bytes, w.counts, w.folded, w.since = 0, raftstore.FollowCounts{}, nil, time.Time{}
+	w.bytes = 0
+	w.counts = raftstore.FollowCounts{}
+	w.folded = nil
+	w.since = time.Time{}
 	w.Behind(0)
 }
 
@@ -254,7 +260,8 @@ func setAccumulator(p *locuspb.WindowPart, accumulator []byte, err error) {
 	if err == nil && len(accumulator) > raftstore.MaxWindowBytes {
 		err = errTooLarge
 	}
-	if p.Accumulator = accumulator; err != nil {
+	p.Accumulator = accumulator
+	if err != nil {
 		p.Accumulator, p.Error = nil, err.Error()
 	}
 }

@@ -101,7 +101,8 @@ func (e *endAfter) emit(m *locuspb.RunResponse) error {
 		return nil
 	}
 	e.token = m.Continuation
-	if e.left--; e.left == 0 {
+	e.left--
+	if e.left == 0 {
 		return errDied
 	}
 	return nil
@@ -143,7 +144,8 @@ func TestResumeAfterGatewayFailures(t *testing.T) {
 			}
 			require.ErrorIs(t, err, errDied, "seed %d", seed)
 			req.Continuation, req.Timestamp = e.token, 0
-			if moves++; moves < 8 {
+			moves++
+			if moves < 8 {
 				all := f.truth()
 				r := all[rnd.IntN(len(all))]
 				moved := kroute(r.Descriptor.ID, strings.TrimPrefix(string(r.Descriptor.Span.Start), prefix), endOf(r.Descriptor.Span), r.Descriptor.Epoch.Bounds, r.Leaseholder%3+1)
@@ -169,7 +171,9 @@ func tokenOfRun(t *testing.T, o Options, req *locuspb.RunRequest) []byte {
 	if o.Clock == nil {
 		o.Clock = testClock()
 	}
-	o.WorkBytes, o.PageBytes, o.ProgressEvery = 10, 10, time.Nanosecond
+	o.WorkBytes = 10
+	o.PageBytes = 10
+	o.ProgressEvery = time.Nanosecond
 	e := &endAfter{left: 3}
 	require.ErrorIs(t, New(o).Run(context.Background(), req, fixed(&joinAll{}), e.emit), errDied)
 	return e.token
@@ -385,7 +389,11 @@ func FuzzContinuation(f *testing.F) {
 // included, take no more than PendingBytes.
 func TestAccumulatorsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const ranges, size, bound = 40, 1 << 20, 5 << 20
+		const (
+			ranges = 40
+			size   = 1 << 20
+			bound  = 5 << 20
+		)
 		f := newFake()
 		evenRanges(f, ranges, 400)
 		first := make(chan struct{})

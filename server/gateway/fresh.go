@@ -94,7 +94,8 @@ func (g *Gateway) clocksOf(ctx context.Context, store ids.StoreID, pieces []*pie
 	}
 	responses, err := g.o.Cluster.Do(ctx, store, reqs)
 	for i, p := range pieces {
-		if p.err = err; err != nil {
+		p.err = err
+		if err != nil {
 			continue
 		}
 		p.clock, p.err = hlc.Timestamp(responses[i].GetClockAt().GetClock()), api.FromProto(responses[i].Error)

@@ -51,7 +51,8 @@ type splitting struct {
 
 func (s *splitting) Tile(span keys.Span) []clustermap.Piece {
 	pieces := s.fake.Tile(span)
-	if s.looks++; s.looks == 1 {
+	s.looks++
+	if s.looks == 1 {
 		var all []api.Route
 		for _, r := range s.ranges {
 			all = append(all, r)
@@ -348,7 +349,9 @@ func TestYoungLeaseholder(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			f := newFake(kroute(1, "", "g", 1, 1), kroute(2, "g", "", 1, 1))
-			f.begins, f.kept, f.lags = tc.begins, tc.kept, tc.lags
+			f.begins = tc.begins
+			f.kept = tc.kept
+			f.lags = tc.lags
 			got, _, err := runAll(t, f, Options{Parallel: 1}, 42)
 			require.Equal(t, tc.runs, f.runs)
 			if tc.oldest == 0 {
@@ -518,7 +521,9 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	f := newFake(kroute(1, "", "", 1, 1))
 	ctx, cancel := context.WithCancel(context.Background())
 	f.before = func(*fake, *locuspb.RunRangeRequest) { cancel() }
-	f.down[1], f.down[2], f.down[3] = true, true, true
+	f.down[1] = true
+	f.down[2] = true
+	f.down[3] = true
 	g := New(Options{Cluster: f, Clock: testClock()})
 	err := g.Run(ctx, &locuspb.RunRequest{Span: api.SpanToProto(kspan("", "")), Timestamp: 1}, fixed(&joinAll{}), nil)
 	require.ErrorIs(t, err, context.Canceled)

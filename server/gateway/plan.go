@@ -42,7 +42,9 @@ func (r *run) plan(ctx context.Context) (*locuspb.Plan, error) {
 				if !ok { // this node has heard of the range since
 					sized = piece.Route
 				}
-				one.Records, one.Bytes, one.Part = sized.Records, sized.Bytes, !d.Span.Equal(piece.Span)
+				one.Records = sized.Records
+				one.Bytes = sized.Bytes
+				one.Part = !d.Span.Equal(piece.Span)
 			}
 			r.selection.estimate(piece.Span, one)
 			p.Ranges = append(p.Ranges, one)

@@ -238,7 +238,10 @@ func (r *run) start(ctx context.Context, i int) error {
 	if extra && (!r.widened || s.begun || r.running[store] >= widening*r.g.o.PerStore) {
 		return nil
 	}
-	s.running, s.store, s.rangeID, s.began = true, store, p.Route.Descriptor.ID, time.Now()
+	s.running = true
+	s.store = store
+	s.rangeID = p.Route.Descriptor.ID
+	s.began = time.Now()
 	r.running[store]++
 	r.inFlight++
 	if r.selection.skips(s.span) {
@@ -288,7 +291,8 @@ func (g *Gateway) runRange(ctx context.Context, store ids.StoreID, req *locuspb.
 func (r *run) handle(ctx context.Context, o outcome) error {
 	s := o.segment
 	r.inFlight--
-	if r.running[s.store]--; r.running[s.store] == 0 {
+	r.running[s.store]--
+	if r.running[s.store] == 0 {
 		delete(r.running, s.store)
 	}
 	s.running = false
@@ -402,6 +406,8 @@ func (r *run) finish(ctx context.Context) error {
 		result = out
 	}
 	m := r.message()
-	m.Result, m.Done, m.Account = result, true, slices.Clone(r.accounts.list)
+	m.Result = result
+	m.Done = true
+	m.Account = slices.Clone(r.accounts.list)
 	return r.emit(m)
 }

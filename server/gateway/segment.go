@@ -59,7 +59,10 @@ type segment struct {
 type usage struct{ ranges, records, bytes, fuel uint64 }
 
 func (t *usage) add(o usage) {
-	t.ranges, t.records, t.bytes, t.fuel = t.ranges+o.ranges, t.records+o.records, t.bytes+o.bytes, t.fuel+o.fuel
+	t.ranges = t.ranges + o.ranges
+	t.records = t.records + o.records
+	t.bytes = t.bytes + o.bytes
+	t.fuel = t.fuel + o.fuel
 }
 
 // split cuts the part that an answer covers off an open segment, and returns it as a segment of its own. If the
@@ -77,8 +80,12 @@ func (r *run) split(s *segment, answer *locuspb.RunRangeResponse) (*segment, err
 	} else {
 		part.usage.ranges = 1
 	}
-	part.of, part.acc, part.outputs = s, answer.Accumulator, answer.Outputs
-	part.usage.records, part.usage.bytes, part.usage.fuel = answer.Records, answer.Bytes, answer.Fuel
+	part.of = s
+	part.acc = answer.Accumulator
+	part.outputs = answer.Outputs
+	part.usage.records = answer.Records
+	part.usage.bytes = answer.Bytes
+	part.usage.fuel = answer.Fuel
 	return part, nil
 }
 

@@ -62,7 +62,9 @@ func (r *run) emitPage(ctx context.Context, page *segment) error {
 	r.pages = slices.Delete(r.pages, i, i+1)
 	outputs, covered := page.outputs, page.span
 	page.of.pages--
-	page.outputs, page.of, page.status = nil, nil, done
+	page.outputs = nil
+	page.of = nil
+	page.status = done
 	r.undone--
 	r.count(page)
 	if err := r.merge(ctx, 2); err != nil {

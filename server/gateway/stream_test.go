@@ -127,7 +127,8 @@ func TestStreamThroughChanges(t *testing.T) {
 		f.before = func(f *fake, _ *locuspb.RunRangeRequest) {
 			mu.Lock()
 			defer mu.Unlock()
-			if runs++; runs%3 != 0 || next > 12 {
+			runs++
+			if runs%3 != 0 || next > 12 {
 				return
 			}
 			all := f.truth()

@@ -86,7 +86,9 @@ func unseal(ctx context.Context, keys Keyring, token []byte) (ts hlc.Timestamp, 
 	if !ok {
 		return 0, nil, refuse("it was made with key %016x, which this cluster does not have", id)
 	}
-	header, salt, sealed := token[:tokenHeader], token[tokenHeader:tokenHeader+tokenSalt], token[tokenHeader+tokenSalt:]
+	header := token[:tokenHeader]
+	salt := token[tokenHeader : tokenHeader+tokenSalt]
+	sealed := token[tokenHeader+tokenSalt:]
 	aead, err := tokenCipher(k, salt)
 	if err != nil {
 		return 0, nil, err

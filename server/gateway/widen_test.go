@@ -15,7 +15,11 @@ import (
 // TestWidening: a run takes few round trips over many small ranges, and has no more work in flight than usual on large
 // ones.
 func TestWidening(t *testing.T) {
-	const ranges, work, roundTrip = 120, 2 * smallWork, time.Second
+	const (
+		ranges    = 120
+		work      = 2 * smallWork
+		roundTrip = time.Second
+	)
 	for _, c := range []struct {
 		name              string
 		perRange, trips   int

@@ -270,7 +270,8 @@ func (g *Gossip) watch(ctx context.Context) {
 			return
 		case <-g.dirty:
 		case <-tick.C:
-			if alone += reconcilePeriod; g.peersAlive() {
+			alone += reconcilePeriod
+			if g.peersAlive() {
 				alone = 0
 			}
 			if alone >= g.rejoinAfter() && g.o.Peers != nil {

@@ -15,14 +15,18 @@ import (
 
 func start(t *testing.T, o Options) *Gossip {
 	t.Helper()
-	o.Listen, o.Fast, o.Logger = "127.0.0.1:0", true, slog.New(slog.DiscardHandler)
+	o.Listen = "127.0.0.1:0"
+	o.Fast = true
+	o.Logger = slog.New(slog.DiscardHandler)
 	if o.ClusterID == "" {
 		o.ClusterID = "5f0c1a52-7c3f-4e0e-a4a0-0d2d0f3a9d11"
 	}
 	if o.NodeID == "" {
 		o.NodeID = uuid.NewString()
 	}
-	o.Address, o.HTTPAddress, o.Version = "127.0.0.1:65535", "127.0.0.1:65534", "v1.2.3"
+	o.Address = "127.0.0.1:65535"
+	o.HTTPAddress = "127.0.0.1:65534"
+	o.Version = "v1.2.3"
 	g, err := Start(o)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = g.Stop() })

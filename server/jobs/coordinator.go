@@ -127,7 +127,10 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 			return Action{Wait: time.Minute}
 		case locuspb.JobState_JOB_STATE_RUNNING:
 			return c.save(func(j *locuspb.Job) {
-				j.State, j.Reason, j.FailedKey, j.Deadline = j.Wanted, nil, nil, uint64(now.Add(grantTime))
+				j.State = j.Wanted
+				j.Reason = nil
+				j.FailedKey = nil
+				j.Deadline = uint64(now.Add(grantTime))
 			})
 		}
 		return c.end(now, j.Wanted)
@@ -142,7 +145,9 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 	case hasPipeline(j) && j.Rows == nil:
 		return c.save(func(j *locuspb.Job) {
 			n, keySum := c.rows.totals()
-			j.Rows, j.KeySum, j.Summary = &n, keySum, c.rows.Summary
+			j.Rows = &n
+			j.KeySum = keySum
+			j.Summary = c.rows.Summary
 		})
 	case c.renewalDue(now):
 		return c.save(func(j *locuspb.Job) { j.Deadline = uint64(now.Add(grantTime)) })
@@ -210,7 +215,9 @@ func (c *Coordinator) order(kind locuspb.JobOrder_Kind) *locuspb.JobOrder {
 // input can't change. Any other pauses, and can be resumed once the cause is removed.
 func (c *Coordinator) fail() Action {
 	return c.save(func(j *locuspb.Job) {
-		j.Wanted, j.Reason, j.FailedKey = locuspb.JobState_JOB_STATE_PAUSED, c.failure.Error, c.failure.FailedKey
+		j.Wanted = locuspb.JobState_JOB_STATE_PAUSED
+		j.Reason = c.failure.Error
+		j.FailedKey = c.failure.FailedKey
 		if api.Code(j.Reason.Code) == api.CodeKeyspaceNotFound || hasPipeline(j) {
 			j.Wanted = locuspb.JobState_JOB_STATE_FAILED
 		}
@@ -239,7 +246,9 @@ func (c *Coordinator) end(now hlc.Timestamp, state locuspb.JobState) Action {
 		return c.countOrder(now)
 	}
 	return c.save(func(j *locuspb.Job) {
-		j.State, j.Wanted, j.EndedMs = state, state, now.Time().UnixMilli()
+		j.State = state
+		j.Wanted = state
+		j.EndedMs = now.Time().UnixMilli()
 		j.Forgotten = dropped // the progress was deleted with the keyspace
 		c.best.SetCounts(j)
 		j.PartlyCounted = !c.counted()
@@ -344,7 +353,8 @@ func (c *Coordinator) Unreached(o *locuspb.JobOrder, from ids.StoreID) bool {
 func (c *Coordinator) Answered(o *locuspb.JobOrder) {
 	if o.Kind == locuspb.JobOrder_COUNT {
 		// Some ranges were not reached. After some attempts the timestamp may be too old to be read.
-		if c.counts++; c.counts%maxCounts == 0 {
+		c.counts++
+		if c.counts%maxCounts == 0 {
 			c.count = nil
 		}
 	}

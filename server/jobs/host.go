@@ -275,7 +275,11 @@ func (s *shell) save(ctx context.Context, job *locuspb.Job) bool {
 // otherwise the job could not end.
 func Encode(job *locuspb.Job) ([]byte, error) {
 	job = proto.CloneOf(job)
-	job.Total, job.WaitsFor, job.LagMs, job.Next, job.Frontier = 0, nil, 0, 0, 0
+	job.Total = 0
+	job.WaitsFor = nil
+	job.LagMs = 0
+	job.Next = 0
+	job.Frontier = 0
 	if proto.Size(job) > keys.MaxValueLen {
 		job.Summary = nil
 	}

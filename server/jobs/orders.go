@@ -51,7 +51,8 @@ func (s *shell) order(life context.Context, o *locuspb.JobOrder) bool {
 			}
 		case rec := <-s.changed:
 			before := s.c.job.Revision
-			if s.take(rec); s.c.job.Revision != before {
+			s.take(rec)
+			if s.c.job.Revision != before {
 				return true
 			}
 		case <-otherNodes:

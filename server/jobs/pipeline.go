@@ -75,7 +75,8 @@ func (s *shell) makeRows(ctx context.Context, lost ids.StoreID) bool {
 	for {
 		select {
 		case rec := <-s.changed:
-			if s.take(rec); s.c.job.Wanted != locuspb.JobState_JOB_STATE_RUNNING || s.c.job.Run != s.c.run {
+			s.take(rec)
+			if s.c.job.Wanted != locuspb.JobState_JOB_STATE_RUNNING || s.c.job.Run != s.c.run {
 				cancel()
 			}
 		case err := <-done:

@@ -80,7 +80,9 @@ func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
 			return t
 		}
 		t.addChanges(parts[i])
-		t.Visited, t.Changed, t.Keys = t.Visited+parts[i].Visited, t.Changed+parts[i].Changed, t.Keys+parts[i].Total
+		t.Visited = t.Visited + parts[i].Visited
+		t.Changed = t.Changed + parts[i].Changed
+		t.Keys = t.Keys + parts[i].Total
 		t.Skipped, t.SkippedKeys = t.Skipped+parts[i].Skipped, append(t.SkippedKeys, parts[i].SkippedKeys...)
 		t.SkippedKeys = t.SkippedKeys[:min(len(t.SkippedKeys), api.MaxSkippedKeys)]
 		if t.Rest.Start = parts[i].Span.End; len(t.Rest.Start) == 0 {
@@ -104,7 +106,9 @@ func nextPart(parts []*locuspb.JobPart, rest keys.Span) int {
 }
 
 func (t *Total) addChanges(p *locuspb.JobPart) {
-	t.Late, t.Frontier, t.Begun = t.Late+p.Late, min(t.Frontier, hlc.Timestamp(p.Frontier)), t.Begun && p.Begun
+	t.Late = t.Late + p.Late
+	t.Frontier = min(t.Frontier, hlc.Timestamp(p.Frontier))
+	t.Begun = t.Begun && p.Begun
 	if unread := hlc.Timestamp(p.Unread); unread != 0 && (t.Unread == 0 || unread < t.Unread) {
 		t.Unread = unread
 	}
@@ -112,7 +116,11 @@ func (t *Total) addChanges(p *locuspb.JobPart) {
 
 // SetCounts writes the counts into a job's record.
 func (t Total) SetCounts(j *locuspb.Job) {
-	j.Visited, j.Changed, j.Skipped, j.Late, j.SkippedKeys = t.Visited, t.Changed, t.Skipped, t.Late, t.SkippedKeys
+	j.Visited = t.Visited
+	j.Changed = t.Changed
+	j.Skipped = t.Skipped
+	j.Late = t.Late
+	j.SkippedKeys = t.SkippedKeys
 }
 
 // KeepFirstSkipped sorts the disjoint parts of one report, and leaves them only the skipped keys that Sum can need.

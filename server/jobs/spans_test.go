@@ -29,7 +29,8 @@ func TestSpans(t *testing.T) {
 	pick := func() (span keys.Span, bits uint) {
 		from := rng.IntN(10)
 		to := min(from+rng.IntN(4), 10)
-		if span.Start = []byte{byte(from)}; to < 10 {
+		span.Start = []byte{byte(from)}
+		if to < 10 {
 			span.End = []byte{byte(to)}
 		}
 		return span, 1<<to - 1<<from

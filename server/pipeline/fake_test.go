@@ -126,7 +126,8 @@ func (f *fake) reach(store ids.StoreID) (w *Worker, answered bool) {
 	answered = true
 	if f.faults > 0 && f.rng.Float64() < f.chance {
 		f.faults--
-		switch victim := f.anyStore(); f.rng.IntN(5) {
+		victim := f.anyStore()
+		switch f.rng.IntN(5) {
 		case 0:
 			f.split()
 		case 1:
@@ -267,7 +268,8 @@ func (l *lines) Row(cells []byte) error {
 	if len(row) != l.columns {
 		return fmt.Errorf("the row %q does not have %d cells", row, l.columns)
 	}
-	if l.rows = append(l.rows, strings.Join(row, " ")); l.onRow != nil {
+	l.rows = append(l.rows, strings.Join(row, " "))
+	if l.onRow != nil {
 		l.onRow()
 	}
 	return nil

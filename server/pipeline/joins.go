@@ -94,7 +94,9 @@ func (p *work) side(join int) []*locuspb.Output {
 // joinedTables returns the tables of the part's segment. The first part on this node that needs them fetches them.
 func (p *work) joinedTables(ctx context.Context) (_ []*operators.Table, release func(), _ error) {
 	first, end := p.broadcast()
-	rows, sizes, total := make([]uint64, end), make([]uint64, end), uint64(0)
+	rows := make([]uint64, end)
+	sizes := make([]uint64, end)
+	total := uint64(0)
 	for i := first; i < end; i++ {
 		for _, o := range p.side(i) {
 			rows[i], sizes[i] = rows[i]+o.Rows, sizes[i]+o.Bytes

@@ -34,7 +34,8 @@ func TestH3AnOrderByFloatsIsMadeAnew(t *testing.T) {
 				if p.Stage != locuspb.Stage_STAGE_COMPACT {
 					return
 				}
-				if compacts++; compacts == 24 {
+				compacts++
+				if compacts == 24 {
 					for range 100 {
 						f.split()
 					}
@@ -103,11 +104,14 @@ func TestJoinedRecordsAreBounded(t *testing.T) {
 		require.NoError(t, err, "the query does not use the large field")
 		f = newFake(t, 2, records)
 		f.version = version.Queries - 1
-		if _, err := f.query(def); want == "" {
-			require.NoError(t, err)
-		} else {
-			require.ErrorAs(t, err, &limit)
-			require.Contains(t, limit.What, want)
+		{
+			_, err := f.query(def)
+			if want == "" {
+				require.NoError(t, err)
+			} else {
+				require.ErrorAs(t, err, &limit)
+				require.Contains(t, limit.What, want)
+			}
 		}
 	}
 }

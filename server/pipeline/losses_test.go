@@ -97,13 +97,16 @@ func TestH3AStoreDiesInAMerge(t *testing.T) {
 		if len(q.def.Joins) == 0 {
 			continue
 		}
-		f, merges, readBefore := newFake(t, 1, s.records), 0, 0
+		f := newFake(t, 1, s.records)
+		merges := 0
+		readBefore := 0
 		f.broadcastBytes = 1
 		f.nodes = beforePart{f, func(p *locuspb.Part) {
 			if p.Stage != locuspb.Stage_STAGE_MERGE || len(p.Probes) == 0 { // a piece may have only rows of the side
 				return
 			}
-			if merges++; merges == 4 {
+			merges++
+			if merges == 4 {
 				for range 50 {
 					f.split()
 				}

@@ -9,7 +9,7 @@ import (
 func mutationFaults() (faults []mutation.Fault) {
 	for _, m := range []struct{ name, file, old, new, test string }{
 		{"H1 both outputs are read", "stage.go", ".Overlaps(input) })", ".Overlaps(input) && false })", "TestH1"},
-		{"H1 a part claims its whole span", "worker.go", "req.Span; len(read.Resume) > 0", "req.Span; false", "TestStoresDie"},
+		{"H1 a part claims its whole span", "worker.go", "req.Span\n\tif len(read.Resume) > 0", "req.Span\n\tif false", "TestStoresDie"},
 		{"H3 a lost output is skipped", "../shuffle/merge.go", "return nil, 0, &LostError{Store: ids.StoreID(o.Store), Reason: resp.Lost}", "return nil, 0, nil", "TestStoresDie"},
 		{"H3 a loss repeats all work", "run.go", "ids.StoreID(o.Store) == store && ", "", "TestH3"},
 		{"H3 rows begin again after the first", "rows.go", "&lost) && passed > before", "&lost) && passed < before", "TestRowsThatArrived"},

@@ -46,7 +46,9 @@ func (r *Run) newPart(s *stage, piece *keys.Span) *locuspb.Part {
 	part := &locuspb.Part{Run: r.name, Owner: r.o.Owner, Pipeline: r.def, Stage: s.kind, Join: s.join, Shuffled: s.shuffled}
 	whole := s.inputs
 	if piece != nil {
-		part.Span, part.Inputs, whole = api.SpanToProto(*piece), listed(shuffle.Overlapping(whole[0].outputs, *piece)), whole[1:]
+		part.Span = api.SpanToProto(*piece)
+		part.Inputs = listed(shuffle.Overlapping(whole[0].outputs, *piece))
+		whole = whole[1:]
 		if s.probes != nil {
 			part.Probes = listed(shuffle.Overlapping(s.probes.outputs, *piece))
 		}
@@ -242,7 +244,8 @@ func (r *Run) runPieces(ctx context.Context, s *stage, pieces []keys.Span, store
 					return err
 				}
 				mu.Lock()
-				if failed[store] = failed[store] || err != nil; err == nil {
+				failed[store] = failed[store] || err != nil
+				if err == nil {
 					s.add(resp.Output)
 				}
 				mu.Unlock()

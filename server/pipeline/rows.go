@@ -36,7 +36,8 @@ func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 	pass := func(outputs []*locuspb.Output, fetch shuffle.Fetch) error {
 		rows, before := shuffle.NewReader(ctx, shuffle.Inputs{Run: r.name, Outputs: outputs, Fetch: fetch}, keys.Span{}), passed
 		for rows.Next() {
-			if passed++; passed <= r.def.Offset {
+			passed++
+			if passed <= r.def.Offset {
 				continue
 			}
 			if err := to.Row(rows.Value()); err != nil {

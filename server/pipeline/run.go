@@ -97,7 +97,9 @@ func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*R
 		r.joined = append(r.joined, add(&stage{kind: side, join: uint32(i), span: api.SpanFromProto(j.GetSource().GetSpan())}))
 	}
 	r.scan = add(&stage{kind: scan, span: api.SpanFromProto(def.GetSource().GetSpan()), inputs: r.joined})
-	r.last, r.scans, r.planned = r.scan, []*stage{r.scan}, scan == locuspb.Stage_STAGE_SCAN
+	r.last = r.scan
+	r.scans = []*stage{r.scan}
+	r.planned = scan == locuspb.Stage_STAGE_SCAN
 	if compiled.Grouped() {
 		r.groups = add(&stage{kind: locuspb.Stage_STAGE_GROUPS, inputs: []*stage{r.last}})
 		r.last = r.groups
@@ -248,7 +250,8 @@ func (r *Run) despiteLosses(ctx context.Context, f func() error) error {
 		if err := f(); !errors.As(err, &lost) {
 			return err
 		}
-		if r.Lost(ctx, lost.Store); losses > maxLosses {
+		r.Lost(ctx, lost.Store)
+		if losses > maxLosses {
 			return &api.UnavailableError{Reason: lost.Error()}
 		}
 	}

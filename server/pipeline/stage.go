@@ -56,7 +56,8 @@ func (s *stage) open() (spans []keys.Span) {
 		if bytes.Compare(rest.Start, input.Start) < 0 {
 			spans = append(spans, keys.Span{Start: rest.Start, End: input.Start})
 		}
-		if rest.Start = input.End; input.End == nil {
+		rest.Start = input.End
+		if input.End == nil {
 			return spans
 		}
 	}

@@ -146,7 +146,9 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 		err = p.merge(ctx, segment)
 	case (part.Stage == locuspb.Stage_STAGE_SCAN || part.Stage == locuspb.Stage_STAGE_PROBE) && req.Read != nil:
 		read := proto.CloneOf(req.Read)
-		read.Function, read.Version, read.Argument = part.Pipeline.Map, part.Pipeline.MapVersion, part.Pipeline.MapArgument
+		read.Function = part.Pipeline.Map
+		read.Version = part.Pipeline.MapVersion
+		read.Argument = part.Pipeline.MapArgument
 		resp.Read, err = p.scan(ctx, compiled.NewProbe(segment, read.Span.GetStart(), w.groupBytes, p.emit), read)
 	default:
 		err = p.piece(ctx)
@@ -174,7 +176,8 @@ func (p *work) openSorter(ctx context.Context) (*shuffle.Sorter, error) {
 		p.output.KeySum += xxhash.Sum64(key)
 		return sorter.Add(key, value)
 	}
-	if p.emit = sorter.Add; def.Into != 0 && stage == locuspb.Stage_STAGE_COMPACT {
+	p.emit = sorter.Add
+	if def.Into != 0 && stage == locuspb.Stage_STAGE_COMPACT {
 		p.emit = summed
 	}
 	if toTarget := stage == locuspb.Stage_STAGE_TOP || result && def.Into != 0 && def.Top == 0; !toTarget {
@@ -219,7 +222,8 @@ func (p *work) scan(ctx context.Context, scan *operators.Scan, req *locuspb.RunR
 	if err != nil {
 		return nil, err
 	}
-	if p.output.Input = req.Span; len(read.Resume) > 0 {
+	p.output.Input = req.Span
+	if len(read.Resume) > 0 {
 		p.output.Input = &locuspb.Span{Start: req.Span.GetStart(), End: read.Resume}
 	}
 	p.output.Kinds = scan.Kinds()
@@ -247,7 +251,8 @@ func (p *work) piece(ctx context.Context) error {
 				return true, nil
 			}
 			key, value, err := operators.Unwrap(row)
-			if left--; err == nil {
+			left--
+			if err == nil {
 				err = p.emit(key, value)
 			}
 			return left > 0, err

@@ -222,7 +222,9 @@ func (l *lane) fetch(ctx context.Context, span keys.Span, most int) (err error) 
 		}
 		return err
 	}
-	rows, next, errs := make([][]byte, n), make([]uint64, n), make([]error, n)
+	rows := make([][]byte, n)
+	next := make([]uint64, n)
+	errs := make([]error, n)
 	_ = parallel.All(n, func(i int) error {
 		rows[i], next[i], errs[i] = l.sources[i].read(ctx, span, 0, most)
 		return nil
@@ -245,7 +247,8 @@ func (r *Reader) Next() bool {
 		r.heap, r.waiting = slices.DeleteFunc(slices.Clone(r.waiting), func(l *lane) bool { return !r.advance(l) }), nil
 		slices.SortFunc(r.heap, compareLanes)
 	case len(r.heap) > 0:
-		if last := len(r.heap) - 1; !r.advance(r.heap[0]) {
+		last := len(r.heap) - 1
+		if !r.advance(r.heap[0]) {
 			r.heap[0], r.heap = r.heap[last], r.heap[:last]
 		}
 		r.sink()

@@ -247,7 +247,8 @@ func TestOrphansAreDeleted(t *testing.T) {
 		o, err := s.sorted(t.Context(), evenRows(5000), 0)
 		require.NoError(t, err)
 		for _, heard := range []bool{true, true, false} {
-			if time.Sleep(Orphaned + time.Second); heard {
+			time.Sleep(Orphaned + time.Second)
+			if heard {
 				require.Len(t, s.Keep(&locuspb.KeepOutputsRequest{Run: "run", List: true}).Outputs, 1)
 			}
 			s.Expire(time.Now().Add(-Orphaned))

@@ -153,8 +153,13 @@ func (s *Sorter) Finish(ctx context.Context, run string, info *locuspb.Output) (
 		}
 	}
 	o := s.runs[0]
-	info.Rows, info.Bytes, info.Largest, info.Offered = o.info.Rows, o.info.Bytes, o.info.Largest, s.offered
-	info.First, info.Last, info.Samples = o.info.First, o.info.Last, o.info.Samples
+	info.Rows = o.info.Rows
+	info.Bytes = o.info.Bytes
+	info.Largest = o.info.Largest
+	info.Offered = s.offered
+	info.First = o.info.First
+	info.Last = o.info.Last
+	info.Samples = o.info.Samples
 	o.info, s.runs = info, nil
 	s.store.publish(run, o)
 	return info, nil

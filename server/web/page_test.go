@@ -101,7 +101,9 @@ func TestErrors(t *testing.T) {
 // TestStateIsThatOfStatus: the page says the same as locus status, and names its own node whichever has answered.
 func TestStateIsThatOfStatus(t *testing.T) {
 	c := newCluster("orders", "m")
-	c.status.SuspectNodes, c.status.LiveNodes, c.status.Unavailable = 2, 1, 2
+	c.status.SuspectNodes = 2
+	c.status.LiveNodes = 1
+	c.status.Unavailable = 2
 	c.status.LocalView = &client.LocalView{Store: 2, Age: 1500 * time.Millisecond}
 	c.nodes[0].State, c.nodes[2].State = "suspect", "suspect"
 	p := New(1, c.open)

@@ -198,7 +198,8 @@ func part(key []byte, from, to int) string {
 		}
 		return i
 	}
-	if from = start(from); to >= len(key) {
+	from = start(from)
+	if to >= len(key) {
 		return recordtext.Printable(key[from:])
 	}
 	return recordtext.Printable(key[from:start(to)]) + "…"

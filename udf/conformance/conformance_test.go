@@ -72,7 +72,9 @@ func testReserve(t *testing.T, module []byte) {
 		execute, {Permission: client.PermissionExecute, Keyspace: "default", Function: "note"},
 		{Permission: client.PermissionRead, Keyspace: client.AllKeyspaces}, {Permission: client.PermissionWrite, Keyspace: client.AllKeyspaces},
 	}
-	ann, bob, eve := c.User(t, "ann", grants...), c.User(t, "bob", grants...), c.User(t, "eve", execute)
+	ann := c.User(t, "ann", grants...)
+	bob := c.User(t, "bob", grants...)
+	eve := c.User(t, "eve", execute)
 	claim := func() queue.Receipt {
 		must(requests.Enqueue(ctx, nil))
 		return must(requests.Claim(ctx)).Receipt

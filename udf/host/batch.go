@@ -20,7 +20,8 @@ func LogFailedBatch(ctx context.Context, batch []byte) {
 	var first, last []byte
 	n := 0
 	for r := packed.NewReader(batch); r.Next(); n++ {
-		if last = r.Key(); n == 0 {
+		last = r.Key()
+		if n == 0 {
 			first = last
 		}
 	}

@@ -72,7 +72,8 @@ func (h *usageHooks) count(a *fulltx.Access) error {
 	} else if h.OnAccess != nil {
 		h.OnAccess(a.Keyspace, "write")
 	}
-	switch u := &h.Used; a.Kind {
+	u := &h.Used
+	switch a.Kind {
 	case fulltx.Send: // a message is not a record
 	case fulltx.Read, fulltx.ReadNext:
 		if a.Found {

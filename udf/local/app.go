@@ -58,7 +58,9 @@ func OpenApp(ctx context.Context, module []byte, compiledDir string) (*App, erro
 
 func (a *App) reset() (err error) {
 	tx := memstore.Keyspaces{}.Begin()
-	tx.Now, a.pending, a.calls = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), nil, 0
+	tx.Now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	a.pending = nil
+	a.calls = 0
 	for _, t := range a.definition.Tables {
 		a.tables[t.Name], _ = tables.Open(appfmt.Name(appName, t.Name)) // Parse has checked the name
 		err = cmp.Or(err, a.tables[t.Name].Create(tx, t.Spec()))
@@ -81,7 +83,10 @@ func (a *App) Call(ctx context.Context, o Options) (*Report, error) {
 
 func (a *App) run(ctx context.Context, o Options) (*Report, error) {
 	a.calls++
-	o.Function, o.CompiledDir, o.Now, o.app = appfmt.Name(appName, o.Function), a.compiledDir, a.state.Now, a
+	o.Function = appfmt.Name(appName, o.Function)
+	o.CompiledDir = a.compiledDir
+	o.Now = a.state.Now
+	o.app = a
 	return Run(ctx, a.module, o)
 }
 
@@ -143,7 +148,8 @@ func (a *App) commit(tx *memstore.Txn, caller string) error {
 
 // trigger notes the calls for a change that is about to be applied.
 func (a *App) trigger(c udf.Change, at time.Time) {
-	c.Deleted, c.Timestamp = c.Value == nil, udf.Timestamp(timestamp(at))
+	c.Deleted = c.Value == nil
+	c.Timestamp = udf.Timestamp(timestamp(at))
 	for _, f := range a.definition.Functions {
 		if f.Trigger != "" && a.tables[f.Trigger].Owns(c.Key) {
 			c.Previous, _, _ = a.state.Get(appName, c.Key)
@@ -165,7 +171,8 @@ func (a *App) wait(end time.Time) (due bool) {
 		}
 		step = slices.Min(slices.AppendSeq([]time.Duration{step}, maps.Values(a.state.TTL)))
 		for r := range a.state.Scan(appName, txn.Span{}) {
-			if at := a.state.Now.Add(step); a.state.TTL[memstore.ID{Keyspace: appName, Key: string(r.Key)}] == step {
+			at := a.state.Now.Add(step)
+			if a.state.TTL[memstore.ID{Keyspace: appName, Key: string(r.Key)}] == step {
 				a.trigger(udf.Change{Key: r.Key, Expires: udf.Timestamp(timestamp(at))}, at)
 			}
 		}
@@ -181,11 +188,13 @@ func (a *App) advance(ctx context.Context, d time.Duration, r *Report) error {
 			return nil
 		}
 		due := a.pending[0]
-		if a.pending = a.pending[1:]; due.repeat != nil {
+		a.pending = a.pending[1:]
+		if due.repeat != nil {
 			a.pending = append(a.pending, Options{Function: due.Function, Now: due.repeat.Next(due.Now), repeat: due.repeat})
 		}
 		report, err := a.run(ctx, due)
-		if r.Logs = append(r.Logs, report.Logs...); err != nil {
+		r.Logs = append(r.Logs, report.Logs...)
+		if err != nil {
 			return err
 		}
 	}

@@ -62,7 +62,8 @@ func (m *modules) use(code []byte, dir string) (x *keptModule, err error) {
 func (m *modules) done(x *keptModule, f *wasm.Function) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if x.users--; x.compiled == nil {
+	x.users--
+	if x.compiled == nil {
 		x.compiled = f
 	} else if f != nil {
 		f.Close()

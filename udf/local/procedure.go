@@ -57,7 +57,10 @@ func (r *runner) procedure(ctx context.Context) error {
 		limited = new(fulltx.Wrap(tx, &limitHooks{got: make(map[[2]string]bool)}))
 	}
 	out, err := p.Run(ctx, limited)
-	r.report.Result, r.report.Fuel, r.report.Logs, r.report.Sent = out.Result, out.Fuel, p.Log.Lines(), tx.Sent
+	r.report.Result = out.Result
+	r.report.Fuel = out.Fuel
+	r.report.Logs = p.Log.Lines()
+	r.report.Sent = tx.Sent
 	if r.o.app != nil && err == nil {
 		return r.o.app.commit(tx, r.o.Caller)
 	}

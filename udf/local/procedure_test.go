@@ -15,7 +15,9 @@ import (
 func TestProcedure(t *testing.T) {
 	checkout, err := os.ReadFile("../../examples/guests/c/checkout.wasm")
 	require.NoError(t, err)
-	ann, cart, stock := []byte("ann"), records("ann/tea", "2"), records("tea", "10")
+	ann := []byte("ann")
+	cart := records("ann/tea", "2")
+	stock := records("tea", "10")
 	report, err := Run(t.Context(), checkout, Options{Home: ann, Keyspaces: map[string][]Record{"carts": cart, "stock": stock}})
 	require.NoError(t, err)
 	require.Equal(t, []Write{

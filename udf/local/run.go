@@ -124,7 +124,10 @@ func Run(ctx context.Context, module []byte, o Options) (*Report, error) {
 		f.Close()
 		f = named
 	}
-	report.Function, report.Kind, report.Codec, report.Capabilities = f.Name(), f.Kind(), f.Codec(), f.Capabilities()
+	report.Function = f.Name()
+	report.Kind = f.Kind()
+	report.Codec = f.Codec()
+	report.Capabilities = f.Capabilities()
 	if err := o.checkFor(f); err != nil {
 		return report, err
 	}
@@ -137,7 +140,9 @@ func Run(ctx context.Context, module []byte, o Options) (*Report, error) {
 		err = checkJSON(report.Result)
 	}
 	if err != nil {
-		report.Result, report.Writes, report.Sent = nil, nil, nil
+		report.Result = nil
+		report.Writes = nil
+		report.Sent = nil
 	}
 	return report, err
 }
@@ -252,7 +257,9 @@ func (r *runner) call(ctx context.Context) error {
 		c.Keys = append(c.Keys, l.Encode(key))
 	}
 	out, err := c.Run(ctx)
-	r.report.Result, r.report.Fuel, r.report.Logs = out.Result, out.Fuel, c.Log.Lines()
+	r.report.Result = out.Result
+	r.report.Fuel = out.Fuel
+	r.report.Logs = c.Log.Lines()
 	if err == nil {
 		r.report.Writes, r.report.Sent = t.list(), t.sent
 	}

@@ -101,7 +101,8 @@ func (t table) batch(at, end int, written hlc.Timestamp) (batch []byte, next int
 
 func (t table) bounds(s udf.Span) (from, to int) {
 	from, _ = t.find(s.Start)
-	if to = len(t); len(s.End) > 0 {
+	to = len(t)
+	if len(s.End) > 0 {
 		to, _ = t.find(s.End)
 	}
 	return from, max(from, to)

@@ -357,7 +357,9 @@ func parseAggregate(source string) (a aggregate, argument string, err error) {
 // split splits lists at the commas that are outside of quotes and brackets.
 func split(lists []string) (out []string) {
 	for _, s := range lists {
-		depth, quote, begin := 0, byte(0), 0
+		depth := 0
+		quote := byte(0)
+		begin := 0
 		for i := 0; i < len(s); i++ {
 			switch c := s[i]; {
 			case quote != 0:

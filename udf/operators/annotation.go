@@ -16,7 +16,8 @@ const typesBegin, typesEnd = " /* types ", " */"
 
 // WithTypes returns a condition that NewFilter and NewWindowing compile with these types, instead of any that it has.
 func WithTypes(where string, types map[string]string) string {
-	if where, _ = cutTypes(where); len(types) == 0 {
+	where, _ = cutTypes(where)
+	if len(types) == 0 {
 		return where
 	}
 	encoded, _ := json.Marshal(types) // a map of strings always has an encoding
@@ -36,7 +37,9 @@ func cutTypes(where string) (_ string, types map[string]string) {
 // UsedTypes reads the types of a table, unless a query names no field, and keeps those of the fields that it names.
 // So an index on another field invalidates neither the query's continuations nor its cached results.
 func UsedTypes(q Query, read func() (map[string]string, error)) (map[string]string, error) {
-	q.Types, q.Notes = nil, true // with notes, the plan also has the fields of a projection
+	// with notes, the plan also has the fields of a projection
+	q.Types = nil
+	q.Notes = true
 	p, err := newPlan(&q)
 	if err != nil {
 		return read()

@@ -29,7 +29,8 @@ func blockOf(tb testing.TB, p *plan, batch []byte) *columns.Block {
 func (g generator) cut(batch []byte, mean int) (batches [][]byte) {
 	var part []byte
 	for r := packed.NewReader(batch); r.Next(); {
-		if part = append(part, r.Record()...); g.IntN(mean) == 0 {
+		part = append(part, r.Record()...)
+		if g.IntN(mean) == 0 {
 			batches, part = append(batches, part), nil
 		}
 	}
@@ -53,7 +54,9 @@ func TestBlocksAgainstAPlainLoop(t *testing.T) {
 		var batch []byte
 		want, skipped := map[string][2]int{}, uint64(0)
 		for i := range 1500 {
-			n, m, city := i/150+g.IntN(3), g.IntN(2000)-1000, g.pick("Rome", "rome", "Riga", "Oslo")
+			n := i/150 + g.IntN(3)
+			m := g.IntN(2000) - 1000
+			city := g.pick("Rome", "rome", "Riga", "Oslo")
 			written := fmt.Sprint(n)
 			if g.IntN(500) == 0 {
 				written = g.pick("null", `"7"`)

@@ -244,7 +244,8 @@ func (a *accumulator) merge(encoded []byte) error {
 	}
 	if version == encodingNotes {
 		o := newNotes(a.plan)
-		if o.read(d); !d.Failed() {
+		o.read(d)
+		if !d.Failed() {
 			a.notes.merge(o)
 		}
 	} else if a.notes != nil {
@@ -338,7 +339,10 @@ func (n *numbers) read(d *decoder) {
 }
 
 func (s *squares) read(d *decoder) {
-	s.lo, s.mid, s.hi, s.n = d.Uvarint(), d.Uvarint(), d.Uvarint(), d.Uvarint()
+	s.lo = d.Uvarint()
+	s.mid = d.Uvarint()
+	s.hi = d.Uvarint()
+	s.n = d.Uvarint()
 	if s.n > 0 {
 		s.mean, s.m2 = d.float(), d.float()
 	}
@@ -352,7 +356,9 @@ func (q *quantiles) read(d *decoder) (grown int) {
 }
 
 func (b *bins) read(d *decoder) (grown int) {
-	used, first, last := d.Uvarint(), 0, 0
+	used := d.Uvarint()
+	first := 0
+	last := 0
 	ahead := *d // to find the last bin first, so that memory is allocated once
 	for i := range used {
 		step, n := ahead.bin()

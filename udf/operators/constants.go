@@ -40,7 +40,8 @@ func (k *compiler) findConstants(root ast.Node) (c constants) {
 			}
 		}
 		part, node := &reads{}, ast.Node(test)
-		if ast.Walk(&node, part); part.record || sameOrEmpty(test) {
+		ast.Walk(&node, part)
+		if part.record || sameOrEmpty(test) {
 			continue
 		}
 		if name := k.nameAmong(part.texts); name != "" && !slices.Contains(c.tests, name) {
@@ -105,7 +106,8 @@ func (k *compiler) quotedAsName(n ast.Node) bool {
 func (s *schema) written(name string) string {
 	form := fieldName([]string{name})
 	if i, ok := s.parts[name]; ok {
-		if form = name; !isName(name) {
+		form = name
+		if !isName(name) {
 			form = fmt.Sprintf("%s[%d]", keyName, i)
 		}
 	} else if _, ok := s.layout[name]; s.fixed && !ok {

@@ -38,10 +38,14 @@ func (p *pairs) merge(o pairs) {
 		return
 	}
 	share := float64(o.n) / float64(p.n+o.n)
-	dx, dy, weight := o.meanX-p.meanX, o.meanY-p.meanY, float64(p.n)*share
+	dx := o.meanX - p.meanX
+	dy := o.meanY - p.meanY
+	weight := float64(p.n) * share
 	p.n += o.n
 	p.meanX, p.meanY = p.meanX+dx*share, p.meanY+dy*share
-	p.xx, p.yy, p.xy = p.xx+o.xx+dx*dx*weight, p.yy+o.yy+dy*dy*weight, p.xy+o.xy+dx*dy*weight
+	p.xx = p.xx + o.xx + dx*dx*weight
+	p.yy = p.yy + o.yy + dy*dy*weight
+	p.xy = p.xy + o.xy + dx*dy*weight
 }
 
 // correlation returns nil if either side has fewer than two different values.

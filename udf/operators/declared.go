@@ -42,7 +42,8 @@ func (s *schema) declaredOf(e expr) declared {
 
 // declaredOfBoth returns the type of one expression if the other has it too, or is a constant that fits it.
 func (s *schema) declaredOfBoth(a, b expr) declared {
-	ta, tb := s.declaredOf(a), s.declaredOf(b)
+	ta := s.declaredOf(a)
+	tb := s.declaredOf(b)
 	for _, e := range []expr{a, b} {
 		if c, ok := e.(*constantExpr); ta == tb || ok && cmp.Or(ta, tb).fits(c.value) {
 			return cmp.Or(ta, tb)
@@ -61,7 +62,8 @@ func (p *plan) declaredAt(cell int) declared {
 
 // comparable returns the sort keys of the operands of a comparison. An operand without a type takes that of the other.
 func (s *schema) comparable(a, b expr) (expr, expr) {
-	ta, tb := s.declaredOf(a), s.declaredOf(b)
+	ta := s.declaredOf(a)
+	tb := s.declaredOf(b)
 	t := cmp.Or(ta, tb)
 	for _, e := range []expr{a, b} {
 		switch c, ok := e.(*constantExpr); {

@@ -57,7 +57,8 @@ func closing(list []token, open int) int {
 		case "(":
 			depth++
 		case ")":
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i
 			}
 		}
@@ -119,7 +120,8 @@ func (r *rowScope) find(n ast.Node) int {
 func (k *compiler) cell(n ast.Node) (expr, types) {
 	p := k.row.plan
 	if i := k.row.find(n); i >= 0 {
-		if k.row.reads = append(k.row.reads, i); i < len(p.groups) {
+		k.row.reads = append(k.row.reads, i)
+		if i < len(p.groups) {
 			return cellExpr(i), p.groups[i].types
 		}
 		return cellExpr(i), p.columnAt(i).gives
@@ -191,7 +193,8 @@ func (p *plan) derive(source string, s *schema) (_ column, err error) {
 	}
 	s.row, s.extended = row, true
 	c, err := compile(source, s)
-	if s.row = nil; err != nil {
+	s.row = nil
+	if err != nil {
 		return column{}, err
 	}
 	if len(row.reads) == 0 {
@@ -200,7 +203,8 @@ func (p *plan) derive(source string, s *schema) (_ column, err error) {
 	col := column{name: source, source: source, derived: &c, declared: c.declared, aggregate: aggregate{gives: c.types}}
 	for _, cell := range row.reads {
 		if from := p.columnAt(cell); from != nil {
-			if col.rounded = col.rounded || from.rounded; from.relative+from.standard+from.share > 0 {
+			col.rounded = col.rounded || from.rounded
+			if from.relative+from.standard+from.share > 0 {
 				s.remark("%s uses %s, which is approximate%s", source, from.source, exactHint(from))
 			}
 		}

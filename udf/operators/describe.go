@@ -77,7 +77,8 @@ func (d *describer) record(key, value []byte) {
 // object adds the fields of an object, including nested ones, to the profile.
 func (d *describer) object(object gjson.Result, path []string) {
 	object.ForEach(func(name, value gjson.Result) bool {
-		if d.names++; d.names > describedNames {
+		d.names++
+		if d.names > describedNames {
 			return false
 		}
 		d.field(value, append(path[:len(path):len(path)], name.String()))

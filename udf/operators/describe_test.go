@@ -92,7 +92,9 @@ func TestDescribeAgainstLoop(t *testing.T) {
 	for range 100 {
 		n := 1 + random.IntN(60)
 		keys, values := make([]string, n), make([]string, n)
-		count, least, greatest := map[string]uint64{}, map[string]int{}, map[string]int{}
+		count := map[string]uint64{}
+		least := map[string]int{}
+		greatest := map[string]int{}
 		for i := range n {
 			record := map[string]int{}
 			for range random.IntN(6) {
@@ -103,7 +105,9 @@ func TestDescribeAgainstLoop(t *testing.T) {
 				if count[name] == 0 {
 					least[name], greatest[name] = x, x
 				}
-				count[name], least[name], greatest[name] = count[name]+1, min(least[name], x), max(greatest[name], x)
+				count[name] = count[name] + 1
+				least[name] = min(least[name], x)
+				greatest[name] = max(greatest[name], x)
 			}
 			b, err := json.Marshal(record)
 			require.NoError(t, err)

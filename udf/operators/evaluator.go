@@ -144,8 +144,11 @@ func (e *logicExpr) eval(f *frame, rows selection, out *vector) {
 		k := b.kinds[i]
 		if k == kindBool && (out.kinds[i] == kindBool || b.words[i] == e.decides) {
 			out.kinds[i], out.words[i] = kindBool, b.words[i]
-		} else if out.kinds[i] = kindNull; k > kindBool {
-			f.mismatch(b.at(i), e.sites[1], i)
+		} else {
+			out.kinds[i] = kindNull
+			if k > kindBool {
+				f.mismatch(b.at(i), e.sites[1], i)
+			}
 		}
 	}
 }
@@ -154,13 +157,18 @@ func (e *logicExpr) isDecisive(v value) bool { return v.kind == kindBool && v.in
 
 // undecided returns the rows whose result depends on the second operand.
 func (e *logicExpr) undecided(f *frame, rows selection, a *vector) selection {
-	open, n, decides := &f.push().rows, 0, e.decides
+	open := &f.push().rows
+	n := 0
+	decides := e.decides
 	for _, i := range rows {
 		open[n] = i
 		if a.kinds[i] == kindBool {
 			n += int(a.words[i] ^ decides)
-		} else if n++; a.kinds[i] != kindNull {
-			f.mismatch(a.at(i), e.sites[0], i)
+		} else {
+			n++
+			if a.kinds[i] != kindNull {
+				f.mismatch(a.at(i), e.sites[0], i)
+			}
 		}
 	}
 	return open[:n]
@@ -186,9 +194,13 @@ func (e *conditionalExpr) eval(f *frame, rows selection, out *vector) {
 		return
 	}
 	out.reset()
-	yes, no, y, n := &c.rows, &f.push().rows, 0, 0
+	yes := &c.rows
+	no := &f.push().rows
+	y := 0
+	n := 0
 	for _, i := range rows {
-		switch yes[y], no[n] = i, i; c.kinds[i] {
+		yes[y], no[n] = i, i
+		switch c.kinds[i] {
 		case kindBool:
 			y, n = y+int(c.words[i]), n+1-int(c.words[i])
 		case kindNull:
@@ -208,7 +220,8 @@ type defaultExpr struct{ a, b expr }
 func (e *defaultExpr) eval(f *frame, rows selection, out *vector) {
 	a := f.evaluate(e.a, rows)
 	if a.constant {
-		if out.setConstant(a.value); a.value.kind == kindNull {
+		out.setConstant(a.value)
+		if a.value.kind == kindNull {
 			e.b.eval(f, rows, out)
 		}
 		return

@@ -40,7 +40,8 @@ func (t *tally[T]) add(v T, n uint64) (grown int) {
 		*text, size = strings.Clone(*text), exactTextSize
 	}
 	t.list = append(t.list, counted[T]{v, n})
-	if grown = (cap(t.list)-before)*size + textSize(&v); len(t.list) > 2*t.sorted {
+	grown = (cap(t.list)-before)*size + textSize(&v)
+	if len(t.list) > 2*t.sorted {
 		grown -= t.settle()
 	}
 	return grown
@@ -132,7 +133,9 @@ func (e *exact) quantile(p float64) any {
 		return nil
 	}
 	whole, share := math.Modf(p * float64(n-1))
-	rank, seen, low := uint64(whole), uint64(0), 0.0
+	rank := uint64(whole)
+	seen := uint64(0)
+	low := 0.0
 	for x, count := range e.numbers {
 		if seen <= rank {
 			low = x

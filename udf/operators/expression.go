@@ -122,7 +122,8 @@ func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast
 		ast.Walk(&root, unmasker{&k})
 	}
 	folder := text.foldDecimals(&root, !s.floats)
-	if s.add(usage{decimals: len(folder.folded) > 0, differs: folder.differs}); s.floats && folder.differs {
+	s.add(usage{decimals: len(folder.folded) > 0, differs: folder.differs})
+	if s.floats && folder.differs {
 		s.remark("%s: its constants are computed as floats, so the last digit may differ; exact decimals need cluster version 11", source)
 	}
 	e, t := k.node(root)
@@ -320,10 +321,12 @@ func (k *compiler) node(n ast.Node) (expr, types) {
 	if n == nil {
 		panic(&ExpressionError{Expression: k.source, Reason: "a part of it is missing"})
 	}
-	if k.nodes++; k.nodes > MaxNodes {
+	k.nodes++
+	if k.nodes > MaxNodes {
 		k.fail(n, "the expression has more than %d parts", MaxNodes)
 	}
-	if k.depth++; k.depth > MaxDepth {
+	k.depth++
+	if k.depth > MaxDepth {
 		k.fail(n, "the expression is nested more than %d deep", MaxDepth)
 	}
 	defer func() { k.depth-- }()

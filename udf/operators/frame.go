@@ -84,7 +84,8 @@ func (f *frame) push() *vector {
 // evaluate returns the values of an expression in a vector from push.
 func (f *frame) evaluate(e expr, rows selection) *vector {
 	out := f.push()
-	if depth := f.depth; len(rows) > 0 {
+	depth := f.depth
+	if len(rows) > 0 {
 		e.eval(f, rows, out)
 		f.depth = depth
 	}

@@ -184,7 +184,8 @@ func FuzzFrequent(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var q, again frequent
 		d := newDecoder(b)
-		if q.read(d); d.Failed() {
+		q.read(d)
+		if d.Failed() {
 			return
 		}
 		once := q.append(nil)

@@ -82,7 +82,9 @@ func roundTo(r *evalState, v, places value) value {
 // extract compiles regexp_extract(x, pattern, group). As in DuckDB, the result is empty if nothing matches.
 func (k *compiler) extract(args []ast.Node) expr {
 	x, _ := k.operand(args[0], "regexp_extract()", tText)
-	at, re, group := siteOf(args[0], tText), k.pattern(args[1], "regexp_extract()"), 0
+	at := siteOf(args[0], tText)
+	re := k.pattern(args[1], "regexp_extract()")
+	group := 0
 	if len(args) == 3 {
 		i, ok := args[2].(*ast.IntegerNode)
 		if !ok || i.Value > re.NumSubexp() {

@@ -86,7 +86,8 @@ func (a *accumulator) addArguments(f *frame, rows selection) error {
 		v := f.evaluate(a.plan.arguments[i].expr, rows)
 		v.spread(f.n)
 		for rest := rows; len(rest) > 0; {
-			if rest = a.addValues(f, i, v, rest); a.memory <= a.limit {
+			rest = a.addValues(f, i, v, rest)
+			if a.memory <= a.limit {
 				continue
 			}
 			if a.spill == nil {
@@ -147,18 +148,21 @@ func (a *accumulator) addToSketches(f *frame, argument int, v *vector, rows sele
 		switch top := c.frequent; {
 		case v.kinds[i] == kindNull:
 		case p.cell == c && v.kinds[i] != kindJSON && (top == nil || top.lost == p.lost):
-			if c.values++; top != nil {
+			c.values++
+			if top != nil {
 				top.counters[p.counter].n++
 			}
 			if c.distinct != nil {
 				a.memory += c.distinct.charge(distinctValueSize)
 			}
 		default:
-			if p.cell = c; top != nil {
+			p.cell = c
+			if top != nil {
 				p.lost = top.lost
 			}
 			a.memory += c.add(a.plan.arguments[argument].features, &f.state, v.at(i))
-			if f.attribute(i); top != nil {
+			f.attribute(i)
+			if top != nil {
 				p.counter = top.last
 			}
 		}

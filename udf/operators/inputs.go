@@ -98,7 +98,11 @@ func openFrame(b *columns.Block) *frame {
 }
 
 func (f *frame) close() {
-	f.block, f.values, f.partners, f.err, f.state.mistyped = columns.Block{}, nil, nil, nil, false
+	f.block = columns.Block{}
+	f.values = nil
+	f.partners = nil
+	f.err = nil
+	f.state.mistyped = false
 	f.cells = nil
 	frames.Put(f)
 }
@@ -153,7 +157,10 @@ func (f *frame) load(out *vector, v *columns.Value, rows selection) {
 		out.setConstant(fieldValue(v))
 		return
 	}
-	out.constant, out.value.kind, out.value.bits, out.value.text = true, k, uint64(v.Word), v.Text
+	out.constant = true
+	out.value.kind = k
+	out.value.bits = uint64(v.Word)
+	out.value.text = v.Text
 }
 
 // checkReadable records a mismatch if the value that a field has in some rows is unreadable.

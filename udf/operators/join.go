@@ -69,10 +69,13 @@ func (s *schema) addJoin(m *locuspb.Join) (err error) {
 	j.schema.floats = s.floats
 	j.schema.joins = []*join{j} // so its condition can name fields in both ways
 	j.source, err = j.schema.filter(m.Source.GetWhere())
-	if j.schema.joins = nil; err != nil {
+	j.schema.joins = nil
+	if err != nil {
 		return err
 	}
-	j.source.joins, j.carried, s.joins = nil, nil, append(s.joins, j)
+	j.source.joins = nil
+	j.carried = nil
+	s.joins = append(s.joins, j)
 	if j.on, err = compileAs(m.On, s, false, j.addEqualities); err == nil && len(j.probes) == 0 {
 		err = &ExpressionError{Expression: j.on.source, Reason: fmt.Sprintf(
 			"a join needs an equality with only %s on one side, as in id == %s.key; other conditions may follow with and", j.name, j.name)}
@@ -98,7 +101,9 @@ func (j *join) finish(s *schema, sorted bool) {
 	}
 	whole := *j.source
 	whole.inputs = &inputs{fields: slices.Clone(j.schema.fields)}
-	j.whole, j.key, j.value = &whole, whole.inputs.input(columns.WholeKey()), whole.inputs.input(columns.WholeValue())
+	j.whole = &whole
+	j.key = whole.inputs.input(columns.WholeKey())
+	j.value = whole.inputs.input(columns.WholeValue())
 }
 
 // addEqualities finds the equalities among the parts of the condition that "and" connects.

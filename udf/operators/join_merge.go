@@ -71,7 +71,8 @@ func (s *Scan) emitProbe(f *frame, join int) error {
 		s.value = appendField(s.value, f.field(fieldExpr(i)))
 	}
 	for i, partner := range s.partners[:join] {
-		if s.value = append(s.value, asByte(partner != nil)); partner != nil {
+		s.value = append(s.value, asByte(partner != nil))
+		if partner != nil {
 			for _, field := range s.p.plan.joins[i].carried {
 				s.value = appendField(s.value, partner[field])
 			}
@@ -153,7 +154,8 @@ func (m *Merge) decode(probe []byte) (exact bool, _ error) {
 		m.own[i] = d.field()
 	}
 	for i := range m.join {
-		if s.partners[i] = nil; d.Byte() != 0 {
+		s.partners[i] = nil
+		if d.Byte() != 0 {
 			s.decodePartner(d, i)
 		}
 	}

@@ -53,7 +53,8 @@ func (s *Scan) emitPartner(f *frame) error {
 	s.key, s.value = s.key[:0], s.value[:0]
 	for i := range a.plan.groups {
 		v := f.joinValue(&a.plan.groups[i])
-		if a.countMistyped(f, 1+i); v.kind == kindNull {
+		a.countMistyped(f, 1+i)
+		if v.kind == kindNull {
 			return nil
 		}
 		s.key = appendValue(s.key, v)
@@ -72,7 +73,8 @@ func (s *Scan) emitPartner(f *frame) error {
 
 // pair takes the current record with each combination of its partners, from those of one join on.
 func (s *Scan) pair(ctx context.Context, f *frame, join int) error {
-	if f.release(); join == len(s.p.plan.joins) || s.joined != nil {
+	f.release()
+	if join == len(s.p.plan.joins) || s.joined != nil {
 		return s.take(f)
 	} else if join == len(s.tables) {
 		return s.emitProbe(f, join)
@@ -109,20 +111,25 @@ func (s *Scan) countMistypedOn(f *frame, join int) {
 
 // match pairs the current record with a row of a join that has its key, and reports whether they meet the condition.
 func (s *Scan) match(ctx context.Context, f *frame, join int, row []byte, exact bool) (fits bool, _ error) {
-	if s.pairs++; s.pairs%1024 == 0 && ctx.Err() != nil { // one record may have millions of partners
+	s.pairs++
+	if s.pairs%1024 == 0 && ctx.Err() != nil { // one record may have millions of partners
 		return false, ctx.Err()
 	}
 	d := newDecoder(row)
 	if e := s.extractors[join]; e != nil {
 		key := d.Bytes()
 		s.partners[join] = e.Extract(key, d.Rest())
-	} else if s.decodePartner(d, join); d.Failed() {
-		return false, errDamaged{}
+	} else {
+		s.decodePartner(d, join)
+		if d.Failed() {
+			return false, errDamaged{}
+		}
 	}
 	if !exact {
 		f.release()
 		fits := f.single(s.p.plan.joins[join].on.expr).isTrue()
-		if s.countMistypedOn(f, join); !fits {
+		s.countMistypedOn(f, join)
+		if !fits {
 			return false, nil
 		}
 	}

@@ -20,7 +20,8 @@ func (want compareKernel) run(out, a, b *vector, rows, rest selection) selection
 		} else {
 			x, ok1 := a.exactFloat(i)
 			y, ok2 := b.exactFloat(i)
-			if order = asByte(x >= y) + asByte(x > y); !ok1 || !ok2 {
+			order = asByte(x >= y) + asByte(x > y)
+			if !ok1 || !ok2 {
 				rest[n] = i
 				n++
 			}

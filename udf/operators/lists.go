@@ -21,7 +21,9 @@ func (k *compiler) inField(n *ast.BinaryNode, x expr) (expr, types) {
 		k.fail(n.Right, "in takes a list: of constants, as in origin in ['JFK', 'LAX'], or a field that is a list")
 	}
 	k.maybeText(n.Left, n.Right)
-	item, noList, others := siteOf(n.Left, tScalar), notList, &site{is: "the items of the list have a different type"}
+	item := siteOf(n.Left, tScalar)
+	noList := notList
+	others := &site{is: "the items of the list have a different type"}
 	if name := siteOf(n.Right, tJSON).operand; name != "" && item.operand != "" {
 		noList = &site{is: name + " is not a list"}
 		others.is = fmt.Sprintf("the items of %s have a different type than %s", name, item.operand)

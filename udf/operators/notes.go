@@ -164,12 +164,14 @@ func (w *walk) object(object gjson.Result, path []string) {
 		return
 	}
 	object.ForEach(func(name, value gjson.Result) bool {
-		if w.names++; w.names > noteNames {
+		w.names++
+		if w.names > noteNames {
 			return false
 		}
 		at := append(path[:len(path):len(path)], name.String())
 		for i := range w.found {
-			if f := &w.plan.namedFields[i]; !w.found[i] {
+			f := &w.plan.namedFields[i]
+			if !w.found[i] {
 				w.nearest[i].offer(f.nearness(at), at)
 			}
 		}

@@ -106,7 +106,9 @@ func (k *compiler) binary(n *ast.BinaryNode) (expr, types) {
 // comparison compiles the comparison of numbers with numbers, of texts with texts byte by byte, and of booleans. A
 // comparison with null is null, but x == null and x != null check whether there is a value.
 func (k *compiler) comparison(n *ast.BinaryNode) (expr, types) {
-	left, right, op := n.Left, n.Right, n.Operator
+	left := n.Left
+	right := n.Right
+	op := n.Operator
 	if isNull(left) {
 		left, right = right, left
 	}
@@ -136,7 +138,9 @@ func (k *compiler) comparison(n *ast.BinaryNode) (expr, types) {
 			k.want(left, "a comparison with "+tb.String(), ta, t)
 		}
 	}
-	want, oneNull, bothNull := outcomes(op), null, null
+	want := outcomes(op)
+	oneNull := null
+	bothNull := null
 	if slices.Contains(k.is, n.Location().From) { // IS and IS NOT never return null: null equals only null
 		oneNull, bothNull = want[0], want[1]
 	}
@@ -215,7 +219,8 @@ func (k *compiler) in(n *ast.BinaryNode) (expr, types) {
 	var set []value
 	classes := types(0)
 	for _, item := range list.Nodes {
-		if k.nodes++; k.nodes > MaxNodes {
+		k.nodes++
+		if k.nodes > MaxNodes {
 			k.fail(item, "the expression has more than %d parts"+longList, MaxNodes)
 		}
 		v, ok := literal(item)

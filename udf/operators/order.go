@@ -100,7 +100,8 @@ func (c sortColumn) append(dst []byte, r *evalState, row []value) []byte {
 		return append(dst, nullLast)
 	}
 	begin := len(dst)
-	if dst = appendOrdered(dst, v); v.isHuge() {
+	dst = appendOrdered(dst, v)
+	if v.isHuge() {
 		dst = appendDigits(dst, v.text)
 	}
 	if !c.ascending {

@@ -57,7 +57,9 @@ func queryOf(s *locuspb.Source) *Query {
 
 func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	q := queryOf(m.Source)
-	q.GroupBy, q.Aggregates, q.Select = m.GroupBy, m.Aggregates, m.Select
+	q.GroupBy = m.GroupBy
+	q.Aggregates = m.Aggregates
+	q.Select = m.Select
 	q.Having, q.ExactDecimals = m.Having, m.ExactDecimals
 	s, err := newSchema(q)
 	if err != nil {
@@ -115,7 +117,11 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 
 // takeNotes lets the accumulators of a plan collect notes about all that was compiled with a schema.
 func (p *plan) takeNotes(s *schema) {
-	p.notes, p.namedFields, p.parts, p.remarks, p.ambiguous = true, s.namedFields, s.parts, s.remarks, s.ambiguous
+	p.notes = true
+	p.namedFields = s.namedFields
+	p.parts = s.parts
+	p.remarks = s.remarks
+	p.ambiguous = s.ambiguous
 }
 
 // column returns the position of a column in a row. Any other expression is computed too, without being returned.

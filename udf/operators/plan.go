@@ -150,7 +150,11 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 			}
 		}
 	}
-	if p.notes, p.namedFields, p.parts, p.remarks = q.Notes, s.namedFields, s.parts, s.remarks; len(q.Select) == 0 {
+	p.notes = q.Notes
+	p.namedFields = s.namedFields
+	p.parts = s.parts
+	p.remarks = s.remarks
+	if len(q.Select) == 0 {
 		p.ambiguous = s.ambiguous
 	}
 	return p, nil
@@ -204,7 +208,8 @@ func (p *plan) compileAggregate(source string, s *schema) (column, error) {
 	}
 	s.extended = s.extended || a.needs&(featExact|featPairs) != 0
 	col := column{source: source, aggregate: a, argument: -1, rounded: a.needs&(featNumbers|featPairs) != 0}
-	if col.gives = tNumber; inner == "" {
+	col.gives = tNumber
+	if inner == "" {
 		return col, nil
 	}
 	arg := argument{gap: a.gap}
@@ -280,7 +285,9 @@ func (p *plan) order(q *Query, s *schema) (err error) {
 	if q.Offset < 0 {
 		return fmt.Errorf("offset %d is negative", q.Offset)
 	}
-	p.top, p.offset, s.extended = q.Top, q.Offset, s.extended || q.Offset > 0
+	p.top = q.Top
+	p.offset = q.Offset
+	s.extended = s.extended || q.Offset > 0
 	if q.By == "" {
 		if q.Top > 0 {
 			p.by = len(p.groups) // the first aggregate
@@ -355,7 +362,10 @@ func GroupsOf(encoded []byte) []byte {
 			}
 		}
 	}
-	q.By, q.Top, q.Offset, q.Having = "", 0, 0, strings.Join(hidden, ",")
+	q.By = ""
+	q.Top = 0
+	q.Offset = 0
+	q.Having = strings.Join(hidden, ",")
 	q.GroupBy, q.Aggregates = withoutNames(q.GroupBy), withoutNames(q.Aggregates)
 	out, err := json.Marshal(&q)
 	if err != nil {

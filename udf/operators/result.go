@@ -117,7 +117,8 @@ func (p *plan) row(g *group) (r row, keep bool, err error) {
 		r.cells = append(r.cells, d.value())
 	}
 	r.cells, keep, err = p.finish(r.cells, g)
-	if r.order = r.cells; p.typed {
+	r.order = r.cells
+	if p.typed {
 		r.order = make([]value, len(r.cells))
 		for i, v := range r.cells {
 			r.order[i] = p.declaredAt(i).sortKey(new(evalState), v)

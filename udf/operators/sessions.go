@@ -67,7 +67,8 @@ func (s *sessions) join() {
 
 // result returns the sessions as a JSON list; null if there is none.
 func (s *sessions) result() value {
-	if s.join(); len(s.list) == 0 {
+	s.join()
+	if len(s.list) == 0 {
 		return null
 	}
 	var text []byte

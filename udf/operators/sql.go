@@ -79,11 +79,13 @@ func tokens(s []rune) (list []token) {
 			for i < len(s) && (isWordRune(s[i]) || s[i] == '.' && s[begin] <= '9') {
 				i++
 			}
-			if kind = tokenWord; unicode.IsDigit(c) {
+			kind = tokenWord
+			if unicode.IsDigit(c) {
 				kind = tokenNumber
 			}
 		default:
-			if i++; i < len(s) && slices.Contains([]string{"==", "!=", "<=", ">=", "<>", "&&", "||", "??", "?.", "**", ".."}, string(s[begin:i+1])) {
+			i++
+			if i < len(s) && slices.Contains([]string{"==", "!=", "<=", ">=", "<>", "&&", "||", "??", "?.", "**", ".."}, string(s[begin:i+1])) {
 				i++
 			}
 		}
@@ -204,14 +206,17 @@ func (p *sqlRewriter) negate(not int) {
 	if not > 0 && !slices.Contains([]string{"(", "and", "or", "&&", "||", "not", "!", "?", ":"}, p.operatorAt(not-1)) {
 		return // it is an operand, as in a == not b
 	}
-	depth, compares, last := 0, false, not
+	depth := 0
+	compares := false
+	last := not
 scan:
 	for i := not + 1; i < len(p.tokens); i++ {
 		switch word := p.operatorAt(i); word {
 		case "(", "[", "{":
 			depth++
 		case ")", "]", "}":
-			if depth--; depth < 0 {
+			depth--
+			if depth < 0 {
 				break scan
 			}
 		case "and", "or", "&&", "||", "?", ":", "|", ",", ";":
@@ -263,7 +268,8 @@ func (p *sqlRewriter) operator(i int) (last int, err error) {
 	switch strings.ToLower(word) {
 	case "is":
 		p.edits[i], p.is[i] = "==", true
-		if last = i; p.isOneOf(i+1, "not") {
+		last = i
+		if p.isOneOf(i+1, "not") {
 			last++
 			p.edits[i], p.edits[last] = "!=", ""
 		}

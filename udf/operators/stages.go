@@ -89,7 +89,8 @@ func (s *Scan) addChunk(ctx context.Context, f *frame) error {
 		return s.take(f)
 	}
 	for i, end := f.from, f.from+f.n; i < end; i++ {
-		if f.seek(i, 1); s.joined == nil && s.p.inTable != nil && !f.single(s.p.inTable).isTrue() {
+		f.seek(i, 1)
+		if s.joined == nil && s.p.inTable != nil && !f.single(s.p.inTable).isTrue() {
 			continue
 		}
 		if err := s.pair(ctx, f, 0); err != nil {
@@ -212,7 +213,8 @@ func (s *Scan) emitGroups() error {
 		s.direct = a.matched + directShare*records
 	}
 	s.emitted, s.spilled = a.matched, false
-	if a.forgetGroups(); len(a.plan.groups) == 0 {
+	a.forgetGroups()
+	if len(a.plan.groups) == 0 {
 		a.group(nil)
 	}
 	return nil
@@ -312,7 +314,8 @@ func (g *Groups) Finish() error {
 		return errDamaged{}
 	}
 	cells, keep, err := g.p.plan.finish(g.cells, &g.current)
-	if g.cells = cells; err != nil || !keep {
+	g.cells = cells
+	if err != nil || !keep {
 		return err
 	}
 	return g.emitRow(g.of)
@@ -374,7 +377,8 @@ func Unwrap(row []byte) (key, value []byte, err error) {
 	if hasKey := d.Byte() != 0; !hasKey {
 		return nil, nil, &api.InvalidArgumentError{Reason: string(d.Rest())}
 	}
-	if key = d.Bytes(); d.Failed() {
+	key = d.Bytes()
+	if d.Failed() {
 		return nil, nil, errDamaged{}
 	}
 	return key, d.Rest(), nil

@@ -117,9 +117,13 @@ func (r *Requirements) add(k *compiler, n ast.Node) {
 			r.compare(k, n.Left, n.Operator, n.Right)
 			r.compare(k, n.Right, swapped, n.Left)
 		} else if n.Operator == "in" {
-			field, operator, constants := n.Right, "in", []ast.Node{n.Left}
+			field := n.Right
+			operator := "in"
+			constants := []ast.Node{n.Left}
 			if list, ok := n.Right.(*ast.ArrayNode); ok {
-				field, operator, constants = n.Left, "==", list.Nodes
+				field = n.Left
+				operator = "=="
+				constants = list.Nodes
 			}
 			var each Requirements
 			for _, constant := range constants {
@@ -208,13 +212,16 @@ func TopOf(m *locuspb.Pipeline) *Top {
 // one of these fields is null, it returns nil and false.
 func (t *Top) Rank(key, record []byte, n int) (rank []byte, selected bool) {
 	p := t.p.plan
-	f, e, row := openFrame(&columns.Block{}), p.inputs.extractor(), make([]value, len(p.arguments))
+	f := openFrame(&columns.Block{})
+	e := p.inputs.extractor()
+	row := make([]value, len(p.arguments))
 	defer p.inputs.extractors.Put(e)
 	defer f.close()
 	f.setRecord(e.Extract(key, record))
 	for _, c := range t.p.order[:n] {
 		row[c.column] = f.single(p.arguments[c.column].expr)
-		if rank = c.append(rank, &f.state, row); c.declared.sortKey(&f.state, row[c.column]).kind == kindNull {
+		rank = c.append(rank, &f.state, row)
+		if c.declared.sortKey(&f.state, row[c.column]).kind == kindNull {
 			return nil, false
 		}
 	}

@@ -65,12 +65,15 @@ func (p *plan) parseTemplate(text string, column func(name string) (int, error))
 			return nil, fmt.Errorf("{%s}: %w", name, err)
 		}
 		if c := p.columnAt(part.column); c != nil {
-			if part.computed = c.rounded; c.rounded && c.derived != nil { // rule H3; rounding would hide that it has floats
+			part.computed = c.rounded
+			if c.rounded && c.derived != nil { // rule H3; rounding would hide that it has floats
 				return nil, fmt.Errorf("{%s}: an expression over sums or means can't be a part of the key, because it may differ when a lost part is recomputed", name)
 			}
 		}
 		part.name = name
-		t, part, text = append(t, part), templatePart{column: -1}, rest
+		t = append(t, part)
+		part = templatePart{column: -1}
+		text = rest
 	}
 }
 
@@ -78,7 +81,8 @@ func (p *plan) parseTemplate(text string, column func(name string) (int, error))
 func (t template) append(dst []byte, row []value) ([]byte, error) {
 	for i := range t {
 		part := &t[i]
-		if dst = append(dst, part.text...); part.column < 0 {
+		dst = append(dst, part.text...)
+		if part.column < 0 {
 			continue
 		}
 		v := row[part.column]

@@ -40,7 +40,9 @@ type usage struct {
 }
 
 func (u *usage) add(o usage) {
-	u.extended, u.decimals, u.differs = u.extended || o.extended, u.decimals || o.decimals, u.differs || o.differs
+	u.extended = u.extended || o.extended
+	u.decimals = u.decimals || o.decimals
+	u.differs = u.differs || o.differs
 	u.tables = u.tables || o.tables
 }
 
@@ -88,16 +90,19 @@ func (g Gate) AdmitPipeline(m *locuspb.Pipeline) error {
 	asked := m.ExactDecimals
 	m.ExactDecimals = true
 	p, err := NewPipeline(m)
-	if m.ExactDecimals = asked; err != nil {
+	m.ExactDecimals = asked
+	if err != nil {
 		return nil
 	}
 	if err := g.refuse(p.usage); err != nil {
 		return err
 	}
-	if m.ExactDecimals = p.usage.decimals && g.Queries == nil; p.usage.decimals && g.Queries != nil && m.Source != nil {
+	m.ExactDecimals = p.usage.decimals && g.Queries == nil
+	if p.usage.decimals && g.Queries != nil && m.Source != nil {
 		m.Source.Where = withFoldedDecimals(m.Source.Where)
 		for _, j := range m.Joins {
-			if j.On = withFoldedDecimals(j.On); j.Source != nil {
+			j.On = withFoldedDecimals(j.On)
+			if j.Source != nil {
 				j.Source.Where = withFoldedDecimals(j.Source.Where)
 			}
 		}

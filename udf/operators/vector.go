@@ -44,7 +44,9 @@ func (v *vector) setConstant(x value) { v.constant, v.value = true, x }
 // reset prepares a vector for calls of put.
 func (v *vector) reset() {
 	clear(v.texts)
-	v.constant, v.column, v.texts = false, nil, v.texts[:0]
+	v.constant = false
+	v.column = nil
+	v.texts = v.texts[:0]
 }
 
 func (v *vector) at(i uint16) value {
@@ -170,7 +172,9 @@ func (m *matcher) refine(rows selection, v *vector) selection {
 		slot := &m.table[(uint64(word)+uint64(before)<<20)*0x9e3779b97f4a7c15>>(64-matcherBits)] // Fibonacci hashing
 		j := *slot - 1
 		if j >= chunkLen || v.words[j] != word || v.kinds[j] != v.kinds[i] || m.before[j] != before {
-			j, *slot, m.leaders[n] = i, i+1, i
+			j = i
+			*slot = i + 1
+			m.leaders[n] = i
 			n++
 		}
 		m.leader[i] = j

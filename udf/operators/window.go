@@ -101,7 +101,8 @@ func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
 	f := &w.frame
 	f.setRecord(w.extractor.Extract(key, value))
 	rows := f.filter(w.grouping.where)
-	if w.mistyped = nil; w.grouping.where != nil {
+	w.mistyped = nil
+	if w.grouping.where != nil {
 		w.noteMistyped(f, w.grouping.where.source)
 	}
 	if len(rows) == 0 {

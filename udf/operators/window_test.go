@@ -30,7 +30,8 @@ func TestWindowTimes(t *testing.T) {
 	} {
 		var p Placed
 		require.True(t, w.Place(nil, []byte(`{"at":`+text+`}`), &p))
-		if require.Equal(t, want != -1, p.NoTime == nil, text); p.NoTime == nil {
+		require.Equal(t, want != -1, p.NoTime == nil, text)
+		if p.NoTime == nil {
 			require.Equal(t, want, p.Time.Unix(), text)
 		}
 	}

@@ -31,7 +31,8 @@ func (c *call) purge() (more bool) {
 	}
 	for _, job := range scan[queuefmt.Timer](c, c.keys.Timers(), c.keys.Timer(c.state.NextDue, queuefmt.ID{})) {
 		t := job.record
-		if remove(c.keys.Timer(t.Due, t.ID), t.ID); t.InFlight {
+		remove(c.keys.Timer(t.Due, t.ID), t.ID)
+		if t.InFlight {
 			c.delete(c.keys.Position(t.Token))
 		}
 	}

@@ -48,7 +48,8 @@ func (c *call) sweepTimers() {
 	timers := scan[queuefmt.Timer](c, c.keys.Timers(), c.keys.Timer(c.state.NextDue, queuefmt.ID{}))
 	for _, found := range timers {
 		t := found.record
-		if c.state.NextDue = t.Due; t.Due > c.now {
+		c.state.NextDue = t.Due
+		if t.Due > c.now {
 			return
 		}
 		c.delete(c.keys.Timer(t.Due, t.ID))

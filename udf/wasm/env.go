@@ -87,7 +87,9 @@ type scan struct {
 // bind sets what the environment takes from the function: its limits and capabilities.
 func (e *env) bind(f *Function) {
 	o := f.runtime.options
-	e.function, e.sink, e.maxMany = f.name, o.Log, o.MaxResultBytes
+	e.function = f.name
+	e.sink = o.Log
+	e.maxMany = o.MaxResultBytes
 	e.outputs = outputs{function: f.name, can: &f.entry.Capabilities}
 	e.guard = udf.NewGuard(f.name, &f.entry.Capabilities, e.view, e.tx, uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes))
 }
@@ -164,7 +166,8 @@ func (e *env) getMany(keys []byte, charge func()) (values []byte, ok bool) {
 			e.fail(err)
 			return nil, false
 		}
-		if values = e.appendValue(values, value, found); e.failed != nil {
+		values = e.appendValue(values, value, found)
+		if e.failed != nil {
 			return nil, false
 		}
 	}
@@ -257,7 +260,9 @@ func (e *env) scanBatch(handle uint32) (batch []byte, ok bool) {
 			e.fail(err)
 			return nil, false
 		}
-		s.pending, s.next, s.done = b, next, len(b) == 0
+		s.pending = b
+		s.next = next
+		s.done = len(b) == 0
 	}
 	return s.pending, true
 }

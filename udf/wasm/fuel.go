@@ -74,7 +74,9 @@ type fuelMeter struct {
 // findGlobals looks up the globals of a new instance.
 func (t *fuelMeter) findGlobals(m wasm.Module) {
 	global := func(name string) wasm.MutableGlobal { return m.ExportedGlobal(name).(wasm.MutableGlobal) }
-	t.left, t.rest, t.stop = global(meter.Left), global(meter.Rest), global(meter.Stop)
+	t.left = global(meter.Left)
+	t.rest = global(meter.Rest)
+	t.stop = global(meter.Stop)
 	t.stack = m.ExportedGlobal(meter.Stack)
 }
 
@@ -89,7 +91,10 @@ func (t *fuelMeter) overflowed(m wasm.Memory) bool {
 // startEntry sets the fuel and the deadline of an entry.
 func (t *fuelMeter) startEntry(b bound) {
 	t.checked, t.worked = time.Now(), 0
-	t.bound, t.deadline, t.deadlinePassed, t.cancelled = b, t.checked.Add(b.time), false, false
+	t.bound = b
+	t.deadline = t.checked.Add(b.time)
+	t.deadlinePassed = false
+	t.cancelled = false
 	first := min(b.fuel, meter.Slice)
 	t.left.Set(uint64(first))
 	t.rest.Set(uint64(b.fuel - first))

@@ -253,7 +253,9 @@ func hostDelete(e *env, m memory, stack []uint64) {
 
 // hostSend sends a call to a key: keyspace, key, function, codec, argument.
 func hostSend(e *env, m memory, stack []uint64) {
-	keyspace, key, function := m.read(stack[0], stack[1]), m.read(stack[2], stack[3]), m.read(stack[4], stack[5])
+	keyspace := m.read(stack[0], stack[1])
+	key := m.read(stack[2], stack[3])
+	function := m.read(stack[4], stack[5])
 	argument := m.read(stack[7], stack[8])
 	e.send(string(keyspace), key, string(function), uint32(stack[6]), argument)
 	stack[0] = e.answer()
@@ -286,7 +288,8 @@ func hostLog(e *env, m memory, stack []uint64) {
 	if e.log != nil {
 		e.log.Write(string(kept))
 	}
-	if e.logged++; e.logged <= maxLogLines && e.sink != nil {
+	e.logged++
+	if e.logged <= maxLogLines && e.sink != nil {
 		e.sink(e.function, printable(text[:min(len(text), maxLogLine)]))
 	}
 }

@@ -50,7 +50,9 @@ func splitImage(module []byte) (code []byte, image memoryImage) {
 // declares no valid memory.
 func emptyMemory(section []byte) (emptied []byte, pages uint32) {
 	r := newReader(section)
-	_, flag, pages := r.u32(), r.Byte(), r.u32()
+	_ = r.u32()
+	flag := r.Byte()
+	pages = r.u32()
 	emptied = []byte{1, flag, 0}
 	if flag == limitsMinMax {
 		most := r.u32()
@@ -73,7 +75,12 @@ func (m memoryImage) load(memory wasm.Memory) bool {
 
 // allSegments reports whether all segments are active, have a constant offset that is not negative, and satisfy f.
 func (m memoryImage) allSegments(f func(offset uint32, b []byte) bool) bool {
-	const active, opI32Const, opEnd, signBit = 0, 0x41, 0x0b, 0x40
+	const (
+		active     = 0
+		opI32Const = 0x41
+		opEnd      = 0x0b
+		signBit    = 0x40
+	)
 	r := newReader(m.data)
 	for range r.u32() {
 		if r.Byte() != active || r.Byte() != opI32Const {

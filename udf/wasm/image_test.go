@@ -16,7 +16,12 @@ func segment(offset int32, content string) []byte {
 
 // lastBytes returns a guest that runs some code, and then returns the last three bytes of its memory.
 func lastBytes(memory, data []byte, code ...byte) *guest {
-	const memorySize, extend, shiftLeft, add = 0x3f, 0xad, 0x86, 0x7c
+	const (
+		memorySize = 0x3f
+		extend     = 0xad
+		shiftLeft  = 0x86
+		add        = 0x7c
+	)
 	g := plainGuest().change("locus_call", func(f *guestFunc) {
 		f.body = slices.Concat(code, []byte{memorySize, 0, extend}, i64Const(48), []byte{shiftLeft}, i64Const(-3<<32+3), []byte{add})
 	})

@@ -61,7 +61,8 @@ func (f *Function) instantiate(outer context.Context) (*instance, error) {
 	}
 	defer release()
 	i := &instance{f: f, exports: make(map[string]wasm.Function)}
-	if i.fuelTime = interpretedFuelTime; f.runtime.compiles {
+	i.fuelTime = interpretedFuelTime
+	if f.runtime.compiles {
 		i.fuelTime = compiledFuelTime
 	}
 	i.reset(env{})
@@ -127,7 +128,8 @@ func (i *instance) enter(ctx context.Context, e env, b bound, use func(ctx conte
 	defer i.reset(env{})
 	i.startEntry(b)
 	running := ctx
-	if i.callerLimit = (time.Time{}); b.fuel <= quickFuel && i.f.runtime.compiles {
+	i.callerLimit = (time.Time{})
+	if b.fuel <= quickFuel && i.f.runtime.compiles {
 		running, i.callerLimit = timelimit.Of(ctx)
 	}
 	if udf.IsOptimistic(ctx) {

@@ -87,7 +87,9 @@ func restrictSection(id byte, body []byte, memoryLimitPages uint32) ([]byte, err
 // checkImports refuses imports other than the functions that importAllowed accepts.
 func checkImports(r *reader) error {
 	for n := r.u32(); n > 0 && !r.Failed(); n-- {
-		module, name, kind := string(r.bytes()), string(r.bytes()), r.Byte()
+		module := string(r.bytes())
+		name := string(r.bytes())
+		kind := r.Byte()
 		if r.Failed() {
 			return nil
 		}
@@ -108,7 +110,9 @@ func boundTables(r *reader) ([]byte, error) {
 	out := binary.AppendUvarint(nil, uint64(n))
 	total := uint64(0)
 	for ; n > 0 && !r.Failed(); n-- {
-		kind, flag, low := r.Byte(), r.Byte(), r.u32()
+		kind := r.Byte()
+		flag := r.Byte()
+		low := r.u32()
 		if !r.Failed() && (kind != refFunc && kind != refExtern || flag != limitsMin && flag != limitsMinMax) {
 			return nil, badModule("it has a table of a form that is not supported (type %#x, limits %#x)", kind, flag)
 		}

@@ -95,7 +95,8 @@ func (c *moduleCache[M]) use(hash [sha256.Size]byte) (x *cachedModule[M], first 
 func (c *moduleCache[M]) release(x *cachedModule[M]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if x.users--; x.users > 0 {
+	x.users--
+	if x.users > 0 {
 		return
 	}
 	delete(c.by, x.hash)

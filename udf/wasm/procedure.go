@@ -73,7 +73,8 @@ func (f *Function) runProcedure(ctx context.Context, tx txn.Tx, info udf.Info, a
 		tx:       udf.NewProcedureGuard(f.name, &f.entry.Capabilities, tx, uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes)),
 		instance: i, sequenced: sequenced.Is(ctx), workers: f.runtime.workersFor(ctx, f.Kind()),
 	}
-	if p.direct = p.tx; f.app != nil {
+	p.direct = p.tx
+	if f.app != nil {
 		p.direct = f.app.Begin(p.tx, info.Key)
 	}
 	out, err := i.run(ctx, env{procedure: p, info: info}, f.Kind(), arg)
@@ -111,11 +112,14 @@ func (p *procedureRun) pause() {
 
 // resume ends a pause, if there is one.
 func (p *procedureRun) resume() {
-	if i := p.instance; !p.paused.IsZero() {
+	i := p.instance
+	if !p.paused.IsZero() {
 		// The entry releases a worker however it ends, so this wait cannot be canceled. Fuel bounds it.
 		p.workers <- struct{}{}
 		waited := time.Since(p.paused)
-		i.checked, i.deadline, p.paused = i.checked.Add(waited), i.deadline.Add(waited), time.Time{}
+		i.checked = i.checked.Add(waited)
+		i.deadline = i.deadline.Add(waited)
+		p.paused = time.Time{}
 	}
 }
 

@@ -36,7 +36,8 @@ func hostTxDo(e *env, m memory, stack []uint64) {
 		hooks.Wrapper = fulltx.Wrap(p.tx, hooks)
 		defer p.resume() // in case the transaction panics
 		var err error
-		if p.answer, err = hooks.do(op); hooks.err == (exhausted{}) {
+		p.answer, err = hooks.do(op)
+		if hooks.err == (exhausted{}) {
 			panic(exhausted{})
 		}
 		if refusal, ok := err.(*txops.Refusal); ok && refusal.Moving { // it must not use up a task's attempts (rule Q1)
@@ -105,7 +106,9 @@ func (t *fuelHooks) Before(a *fulltx.Access) error {
 }
 
 func (t *fuelHooks) After(a *fulltx.Access, err error) error {
-	e, i, n := t.env, t.env.procedure.instance, len(a.Key)+len(a.Value)
+	e := t.env
+	i := t.env.procedure.instance
+	n := len(a.Key) + len(a.Value)
 	for _, value := range a.Values { // Before has charged for their keys
 		n += len(value)
 	}

@@ -120,12 +120,18 @@ func TestProcedureWaitsWithoutFuelOrTime(t *testing.T) {
 // function keeps its instance and runs.
 func TestWaitingProceduresAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const own, spare, calls = 8, 1, 20
+		const (
+			own   = 8
+			spare = 1
+			calls = 20
+		)
 		r := newRuntime(t, Options{Workers: 1, MaxInstances: own, MemoryLimitPages: 2, PoolBytes: 4 << 16})
 		plain := compile(t, r, "f", plainGuest().bytes())
 		idle := plain.pool.idle[0]
 		f := compile(t, r, "checkout", moduleFile(t, guests+"c/checkout.wasm"))
-		waiting, turn, done := make(chan string, 2*calls), make(chan struct{}), make(chan error)
+		waiting := make(chan string, 2*calls)
+		turn := make(chan struct{})
+		done := make(chan error)
 		for range calls {
 			go func() {
 				tx := &watchedTx{Txn: shopData().Begin(), forUpdate: func(key string) error { waiting <- key; <-turn; return nil }}

@@ -83,7 +83,8 @@ func (r *Runtime) Close() error {
 	ctx := context.Background()
 	err := r.wazero.Close(ctx)
 	if r.cache != nil {
-		if cerr := r.cache.Close(ctx); err == nil {
+		cerr := r.cache.Close(ctx)
+		if err == nil {
 			err = cerr
 		}
 	}

@@ -56,7 +56,8 @@ func Read(batch []byte) iter.Seq2[Entry, error] {
 				yield(Entry{}, ErrInvalid)
 				return
 			}
-			if rest = rest[1+n+int(size):]; !yield(e, nil) {
+			rest = rest[1+n+int(size):]
+			if !yield(e, nil) {
 				return
 			}
 		}

@@ -113,7 +113,10 @@ func (r *replay) passUnchanged(ctx context.Context, span keys.Span) error {
 }
 
 func (r *replay) begin(key []byte) {
-	r.key, r.record, r.known, r.existing = key, nil, false, r.piece.Existing
+	r.key = key
+	r.record = nil
+	r.known = false
+	r.existing = r.piece.Existing
 }
 
 // current returns the key's record as of the changes that were applied.
@@ -236,7 +239,8 @@ func (r *replay) exists(record *locuspb.Change, at hlc.Timestamp) bool {
 // putExisting writes the record that the key had at the frontier, if the job has yet to get it.
 func (r *replay) putExisting(ctx context.Context, record *locuspb.Change) error {
 	wanted := r.existing && r.exists(record, r.piece.Done)
-	if r.existing = false; !wanted {
+	r.existing = false
+	if !wanted {
 		return nil
 	}
 	return r.put(ctx, &locuspb.Change{Key: r.key, Value: record.Value, Timestamp: record.Timestamp, Expires: record.Expires}, nil)

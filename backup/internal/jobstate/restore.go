@@ -183,7 +183,8 @@ func (w *writer) writeWindows(ctx context.Context, from keys.Span) error {
 		}
 		m.Key = keys.Rekey(m.Key, w.Into)
 		for _, part := range m.Parts {
-			if part.Job = []byte(w.name); len(part.Key) > 0 {
+			part.Job = []byte(w.name)
+			if len(part.Key) > 0 {
 				part.Key = keys.Rekey(part.Key, w.Into)
 			}
 		}

@@ -232,7 +232,8 @@ func TestW9RandomMoments(t *testing.T) {
 			time.Sleep(rand.N(700 * time.Millisecond))
 			before := l.acknowledged()
 			last = must(s.DB.Now(s.ctx))
-			if acked[last] = before; i%2 == 1 {
+			acked[last] = before
+			if i%2 == 1 {
 				follow(false)
 			}
 		}

@@ -103,7 +103,8 @@ func restoreMessage(ctx context.Context, w *Writer, m Message, from, to *Keyspac
 			return nil
 		}
 	}
-	if to.Messages++; to.To == 0 {
+	to.Messages++
+	if to.To == 0 {
 		return nil
 	}
 	m.Key = keys.Rekey(m.Key, to.To)

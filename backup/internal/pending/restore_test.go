@@ -47,7 +47,9 @@ func TestTasksKeepTheirStatesAndTickets(t *testing.T) {
 		_, err := broken.Ticket(s.DB, dead).Wait(s.ctx)
 		require.ErrorContains(t, err, "out of order")
 		later(broken, "b", 0, 0)
-		done, waiting, canceled := later(send, "c", 1, 0), later(send, "d", 2, 2*time.Minute), later(send, "z", 3, time.Hour)
+		done := later(send, "c", 1, 0)
+		waiting := later(send, "d", 2, 2*time.Minute)
+		canceled := later(send, "z", 3, time.Hour)
 		time.Sleep(40 * time.Second) // the next attempt of "b" is 23 s away
 		before := s.tasks(s.orders)
 		must(backup.Create(s.ctx, s.DB, s.repo, backup.CreateOptions{Init: true}))

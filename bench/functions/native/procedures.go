@@ -66,7 +66,8 @@ type ListStep struct {
 func useLists(_ context.Context, tx txn.Tx, steps []ListStep) (read []string, _ error) {
 	for _, s := range steps {
 		value, _, err := tx.Get(s.List.Keyspace, s.List.Key)
-		if read = append(read, string(value)); err == nil && s.Append != 0 {
+		read = append(read, string(value))
+		if err == nil && s.Append != 0 {
 			err = tx.Put(s.List.Keyspace, s.List.Key, fmt.Appendf(value, "%d ", s.Append))
 		}
 		if err != nil {

@@ -107,7 +107,8 @@ func (p Plan) choose(ctx context.Context, e *Entry) error {
 		}
 		p.Logf("probe: %s: %.0f ops/s with %d connections", e.Name, rate, n)
 		if rate > best {
-			best, e.Connections = rate, n
+			best = rate
+			e.Connections = n
 		} else if rate < pastThePeak*best {
 			break
 		}

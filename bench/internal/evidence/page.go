@@ -78,10 +78,12 @@ func nodesOf(a *history.AppendError, all []history.Transaction) (nodes []node, h
 		for j, s := range t.Steps[:len(t.Steps)-n.Omitted] {
 			n.Lines = append(n.Lines, stepLine{s, (j + 2) * lineHeight, involved[s.Key]})
 		}
-		if n.Height = (len(n.Lines)+1)*lineHeight + 10; a.Cycle != nil {
+		n.Height = (len(n.Lines)+1)*lineHeight + 10
+		if a.Cycle != nil {
 			n.Edge = &a.Cycle[i]
 		}
-		nodes, height = append(nodes, n), height+n.Height+gap
+		nodes = append(nodes, n)
+		height = height + n.Height + gap
 	}
 	nodes[len(nodes)-1].Last = true
 	return nodes, height

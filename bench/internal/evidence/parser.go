@@ -22,7 +22,8 @@ type parser struct {
 func newParser(name string, r io.Reader) *parser {
 	p := &parser{}
 	p.source.Init(r)
-	p.source.Filename, p.source.Mode = name, scanner.ScanIdents|scanner.ScanStrings
+	p.source.Filename = name
+	p.source.Mode = scanner.ScanIdents | scanner.ScanStrings
 	p.source.Whitespace |= 1 << ','
 	p.source.IsIdentRune = func(c rune, _ int) bool { return c >= '0' && c <= ':' || c >= 'a' && c <= 'z' }
 	p.source.Error = func(_ *scanner.Scanner, problem string) { p.require(false, "the file is damaged: "+problem) }

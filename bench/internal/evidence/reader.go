@@ -54,7 +54,11 @@ func (r *reader) readFile(name string) error {
 		return err
 	}
 	defer f.Close()
-	r.parser, r.line, r.now, r.calls, r.run.Faults = newParser(name, f), nil, 0, make(map[int]history.Instant), nil
+	r.parser = newParser(name, f)
+	r.line = nil
+	r.now = 0
+	r.calls = make(map[int]history.Instant)
+	r.run.Faults = nil
 	for index := 0; r.err == nil && r.line[":f"] != keyword(":end"); index++ {
 		r.line = as[map[keyword]any](r.parser, r.parse(r.source.Scan(), 1), "operation")
 		now := history.Instant(r.count(":time"))
@@ -75,9 +79,11 @@ func (r *reader) add() {
 		r.run.Faults = append(r.run.Faults, fault)
 	case ":stop":
 	case ":end":
-		r.run.Error, r.run.Versioned = field[string](r, ":value"), r.line[":versioned"] == keyword("true")
+		r.run.Error = field[string](r, ":value")
+		r.run.Versioned = r.line[":versioned"] == keyword("true")
 	default:
-		process, typ := r.count(":process"), field[keyword](r, ":type")
+		process := r.count(":process")
+		typ := field[keyword](r, ":type")
 		call, open := r.calls[process]
 		if typ == ":invoke" {
 			r.require(!open, "the process has not completed its previous operation")
@@ -85,7 +91,8 @@ func (r *reader) add() {
 			return
 		}
 		delete(r.calls, process)
-		outcome, before := history.Outcome(slices.Index(types, string(typ))), len(r.transactions)+len(r.operations)
+		outcome := history.Outcome(slices.Index(types, string(typ)))
+		before := len(r.transactions) + len(r.operations)
 		r.require(open && outcome >= 0, "this is not the :ok, :fail or :info of an invoked operation")
 		if f == ":txn" {
 			r.transactions[r.count(":id")] = r.transaction(call, outcome)
@@ -126,8 +133,11 @@ func (r *reader) operation(f keyword, call history.Instant, outcome history.Outc
 	switch v := r.line[":value"]; {
 	case f == ":cas":
 		pair := r.tuple(v, 2)
-		in.Kind, in.Old, in.New = history.CompareAndSwap, r.value(pair[0]), r.value(pair[1])
-		out.Failed, out.Value = outcome == history.Aborted, r.value(r.line[":found"])
+		in.Kind = history.CompareAndSwap
+		in.Old = r.value(pair[0])
+		in.New = r.value(pair[1])
+		out.Failed = outcome == history.Aborted
+		out.Value = r.value(r.line[":found"])
 	case outcome == history.Aborted || f != ":read" && f != ":write":
 		r.require(false, "an operation must be a :txn or :cas, or a :read or :write that did not fail")
 	case f == ":read":
@@ -135,7 +145,8 @@ func (r *reader) operation(f keyword, call history.Instant, outcome history.Outc
 	case v == nil:
 		in.Kind = history.Delete
 	default:
-		in.Kind, in.New = history.Put, r.value(v)
+		in.Kind = history.Put
+		in.New = r.value(v)
 	}
 	o := history.Operation{Client: r.count(":client"), Input: in, Output: out, Call: call, Return: r.now}
 	if out.Unknown {

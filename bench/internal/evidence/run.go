@@ -64,7 +64,8 @@ func (r *Run) Check() Findings {
 		Operations:   lists.Count(r.Operations, func(o history.Operation) bool { return !o.Output.Unknown }),
 	}
 	if f.Lists == nil {
-		f.Lists, f.File = CheckViews(r.Views), ViewsFile
+		f.Lists = CheckViews(r.Views)
+		f.File = ViewsFile
 	}
 	if len(r.Transactions) == 0 { // only ViewsFile was read
 		f.Transactions = lists.Count(r.Views, committed)
@@ -77,7 +78,8 @@ func committed(t history.Transaction) bool { return t.Outcome == history.Committ
 // CheckViews checks that Run.Views is serializable.
 func CheckViews(views []history.Transaction) error {
 	return history.CheckAppends(lists.Map(views, func(t history.Transaction) history.Transaction {
-		t.Call, t.Return = 0, 1
+		t.Call = 0
+		t.Return = 1
 		return t
 	}))
 }

@@ -34,7 +34,9 @@ func ending(o history.Outcome, t history.Transaction) history.Transaction {
 
 // sample returns a correct run with each kind of operation and outcome.
 func sample() *Run {
-	a, b, c := history.Of("a"), history.Of("b"), history.Of("c")
+	a := history.Of("a")
+	b := history.Of("b")
+	c := history.Of("c")
 	op := func(call history.Instant, kind history.Kind, from, to history.Value, out history.Output) history.Operation {
 		o := history.Operation{Input: history.Input{Kind: kind, Key: "r", Old: from, New: to}, Output: out, Call: call, Return: call + 5}
 		if out.Unknown {

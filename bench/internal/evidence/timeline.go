@@ -108,14 +108,19 @@ func (r *Run) timeline() (t timeline) {
 
 // shades leaves out the faults that begin in the same pixel as an earlier one and cover nothing more.
 func shades(faults []Fault, x func(time.Duration) int) (out []shade) {
-	start, covered, nextLabel := -1, 0, 0
+	start := -1
+	covered := 0
+	nextLabel := 0
 	for _, f := range slices.SortedFunc(slices.Values(faults), func(a, b Fault) int { return cmp.Compare(a.At, b.At) }) {
-		from, to := x(f.At), x(f.At+f.Lasted)+1
+		from := x(f.At)
+		to := x(f.At+f.Lasted) + 1
 		if from == start && to <= covered {
 			continue
 		}
 		out = append(out, shade{f, from, to - from, from >= nextLabel})
-		if start, covered = from, max(covered, to); from >= nextLabel {
+		start = from
+		covered = max(covered, to)
+		if from >= nextLabel {
 			nextLabel = from + labelWidth
 		}
 	}
@@ -135,7 +140,9 @@ func (b *buckets) chart(kind string) chart {
 				seconds := time.Duration(answered[int(math.Ceil(q*float64(len(answered))))-1]).Seconds()
 				return fmt.Sprintf("M%d %.0fh%d", x, decade*min(max(2-math.Log10(seconds), 0), decades), bucketWidth)
 			}
-			c.Median, c.P99, c.Max = c.Median+quantile(0.5), c.P99+quantile(0.99), c.Max+quantile(1)
+			c.Median = c.Median + quantile(0.5)
+			c.P99 = c.P99 + quantile(0.99)
+			c.Max = c.Max + quantile(1)
 		}
 		if len(outcomes[history.Aborted]) > 0 {
 			c.Aborted += fmt.Sprintf("M%d 10l4 4m0-4l-4 4", x+1)

@@ -69,18 +69,24 @@ func (r *Run) writeEvents(path string, events []event, fields func(event) string
 	slices.SortFunc(events, func(a, b event) int { return cmp.Or(cmp.Compare(a.time, b.time), a.completes-b.completes, a.id-b.id) })
 	return writeFile(path, func(w io.Writer) error {
 		const line = "{:index %d, :time %d, :type %s, :process %v, %s}\n"
-		idle, running, processes := make(map[int][]int), make(map[int]int), 0 // by client, and by id
+		// by client, and by id
+		idle := make(map[int][]int)
+		running := make(map[int]int)
+		processes := 0
 		for i, e := range events {
-			switch free := idle[e.client]; {
+			free := idle[e.client]
+			switch {
 			case e.client == nemesis:
 				f := r.Faults[e.id]
 				fmt.Fprintf(w, line, i, e.time, ":info", ":nemesis", fmt.Sprintf(":f %s, :value %s, :what %s, :lasted %d",
 					[...]string{":start", ":stop"}[e.completes], quote(f.Kind), quote(f.What), f.Lasted))
 			case e.completes == 0:
 				if len(free) == 0 {
-					free, processes = []int{processes}, processes+1
+					free = []int{processes}
+					processes = processes + 1
 				}
-				running[e.id], idle[e.client] = free[0], free[1:]
+				running[e.id] = free[0]
+				idle[e.client] = free[1:]
 				fmt.Fprintf(w, line, i, e.time, ":invoke", free[0], fields(e))
 			default:
 				fmt.Fprintf(w, line, i, e.time, types[e.outcome], running[e.id], fmt.Sprintf("%s, :id %d, :client %d", fields(e), e.id, e.client))
@@ -128,12 +134,16 @@ func observed(s history.Step) string {
 
 // registerFields formats an operation on a register. A delete is a write of nil.
 func (r *Run) registerFields(e event) string {
-	in, out := r.Operations[e.id].Input, r.Operations[e.id].Output
+	in := r.Operations[e.id].Input
+	out := r.Operations[e.id].Output
 	var answer string
 	if e.completes == 0 {
 		out = history.Output{}
-	} else if answer = fmt.Sprintf(", :timestamp %d", out.Timestamp); out.Failed {
-		answer += ", :found " + value(out.Value)
+	} else {
+		answer = fmt.Sprintf(", :timestamp %d", out.Timestamp)
+		if out.Failed {
+			answer += ", :found " + value(out.Value)
+		}
 	}
 	request := ":write, :value " + value(in.New)
 	switch in.Kind {

@@ -58,7 +58,8 @@ func (c *Client) persist(ctx context.Context, node int, r request) (answers []an
 	for i := 0; ; i++ {
 		round := min(i/len(c.urls), 4)
 		a := c.send(ctx, node+i, r, firstTimeout<<round)
-		if answers = append(answers, a); !a.temporary() || retry.Sleep(ctx, pause<<round) != nil {
+		answers = append(answers, a)
+		if !a.temporary() || retry.Sleep(ctx, pause<<round) != nil {
 			return answers
 		}
 	}

@@ -39,7 +39,8 @@ func (c *Client) Write(ctx context.Context, path string, in, out any, how Repeti
 	if err != nil {
 		return 0, err
 	}
-	r, node := request{path, c.newKey(), body}, c.nextNode()
+	r := request{path, c.newKey(), body}
+	node := c.nextNode()
 	first := make(chan []answer, 1)
 	switch how {
 	case IfNeeded:

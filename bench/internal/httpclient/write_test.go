@@ -32,7 +32,9 @@ func classify(err error) string {
 }
 
 func TestConclude(t *testing.T) {
-	one, two, lost := answerOf(200, []byte("1")), answerOf(200, []byte("2")), answer{err: io.ErrUnexpectedEOF}
+	one := answerOf(200, []byte("1"))
+	two := answerOf(200, []byte("2"))
+	lost := answer{err: io.ErrUnexpectedEOF}
 	stale, busy := failure(409, "stale_read"), failure(503, "overloaded")
 	for i, c := range []struct {
 		want    string

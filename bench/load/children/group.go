@@ -120,7 +120,11 @@ func (g *Group) Attach(s Spec, in, out *os.File) (*child.Process, error) {
 		}
 		defer log.Close()
 		cmd := exec.Command(s.Path, s.Args...)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Dir, cmd.Env = in, out, log, s.Dir, s.Env
+		cmd.Stdin = in
+		cmd.Stdout = out
+		cmd.Stderr = log
+		cmd.Dir = s.Dir
+		cmd.Env = s.Env
 		return s.Start(cmd)
 	})
 }
@@ -137,7 +141,10 @@ func (g *Group) Run(ctx context.Context, s Spec, errs io.Writer) ([]byte, error)
 	var out, said bytes.Buffer
 	p, err := g.launch(s, func(s child.Spec) (*child.Process, error) {
 		cmd := exec.Command(s.Path, s.Args...)
-		cmd.Stdout, cmd.Stderr, cmd.Dir, cmd.Env = &out, io.MultiWriter(&said, errs), s.Dir, s.Env
+		cmd.Stdout = &out
+		cmd.Stderr = io.MultiWriter(&said, errs)
+		cmd.Dir = s.Dir
+		cmd.Env = s.Env
 		return s.Start(cmd)
 	})
 	if err != nil {

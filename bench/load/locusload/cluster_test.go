@@ -30,7 +30,10 @@ func TestWorkloads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := open(t)
 		o := load.Defaults()
-		o.Keys, o.Clients, o.Duration, o.Warmup = 1000, 8, 100*time.Millisecond, 0
+		o.Keys = 1000
+		o.Clients = 8
+		o.Duration = 100 * time.Millisecond
+		o.Warmup = 0
 		require.NoError(t, Prepare(t.Context(), db, "bench", 4, nil))
 		require.NoError(t, Prepare(t.Context(), db, "bench", 4, nil), "a second time")
 		ks := db.Keyspace("bench")

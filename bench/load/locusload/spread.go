@@ -51,7 +51,8 @@ func Spread(ctx context.Context, db *client.DB, name string, ranges int, progres
 	for {
 		l, err := fetchLeases(limited, db, name)
 		if err == nil {
-			if now := time.Now(); !maps.Equal(l.all, last.all) {
+			now := time.Now()
+			if !maps.Equal(l.all, last.all) {
 				changed = now
 			}
 			last = l

@@ -233,7 +233,8 @@ func (m *measurement) loaded(ctx context.Context) {
 	m.awaitQuiet(ctx)
 	for _, s := range m.stores {
 		u, _ := s.usage()
-		if s.result.Loaded = u.Anon; s.name == "etcd" {
+		s.result.Loaded = u.Anon
+		if s.name == "etcd" {
 			s.result.LoadedMapped = u.Mapped
 		}
 	}
@@ -286,7 +287,8 @@ func (m *measurement) turn(ctx context.Context, row Row, c *contestant, t contes
 	used := watched()
 	p := &turnResult{connections: t.Connections, servers: used[c.store]}
 	for _, s := range m.stores {
-		if err = errors.Join(err, s.running()); s != c.store {
+		err = errors.Join(err, s.running())
+		if s != c.store {
 			p.bystanders += used[s]
 		}
 	}

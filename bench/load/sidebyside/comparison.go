@@ -127,10 +127,15 @@ func (m *measurement) rows() []Result {
 				if s.Rate > 0 {
 					ratio = r.Locus.Rate / s.Rate
 				}
-				if tie := load.Tie(r.Locus.Rates, s.Rates); peer.store.name == "etcd" {
-					r.Etcd, r.Ratio, r.Tie = s, ratio, tie
+				tie := load.Tie(r.Locus.Rates, s.Rates)
+				if peer.store.name == "etcd" {
+					r.Etcd = s
+					r.Ratio = ratio
+					r.Tie = tie
 				} else {
-					r.Postgres, r.PostgresRatio, r.PostgresTie = s, ratio, tie
+					r.Postgres = s
+					r.PostgresRatio = ratio
+					r.PostgresTie = tie
 				}
 			}
 			out = append(out, r)
@@ -147,7 +152,9 @@ func side(rounds []*turnResult) Side {
 	s := Side{Connections: rounds[0].connections, Failed: []load.Failed{}}
 	of := func(value func(*turnResult) float64) []float64 { return lists.Map(rounds, value) }
 	s.Rates = of(func(p *turnResult) float64 { return p.report.All.Rate })
-	s.Rate, s.RateMin, s.RateMax = load.Median(s.Rates), slices.Min(s.Rates), slices.Max(s.Rates)
+	s.Rate = load.Median(s.Rates)
+	s.RateMin = slices.Min(s.Rates)
+	s.RateMax = slices.Max(s.Rates)
 	s.P50 = load.Micros(load.Median(of(func(p *turnResult) float64 { return float64(p.report.All.P50) })))
 	s.P99 = load.Micros(load.Median(of(func(p *turnResult) float64 { return float64(p.report.All.P99) })))
 	s.P999 = load.Micros(load.Median(of(func(p *turnResult) float64 { return float64(p.report.All.P999) })))

@@ -68,12 +68,15 @@ func (d *dataSet) entry(row tpcc.Row) *contest.Entry {
 	var rounds []tpcc.Result
 	e.Measure = func(ctx context.Context, t contest.Turn) (float64, error) {
 		o := &d.session.Options
-		o.Rows, o.Duration, o.Warmup = tpcc.Rows{row}, t.Duration, t.Warmup
+		o.Rows = tpcc.Rows{row}
+		o.Duration = t.Duration
+		o.Warmup = t.Warmup
 		if err := d.do(ctx, tpcc.Measure, t.Connections); err != nil {
 			return 0, err
 		}
 		result := d.session.Report.Results[0]
-		d.session.Report.Results, result.Connections = nil, t.Connections
+		d.session.Report.Results = nil
+		result.Connections = t.Connections
 		if !t.Probe {
 			rounds = append(rounds, result)
 			d.report.Results[at] = combine(rounds)
@@ -87,9 +90,12 @@ func (d *dataSet) entry(row tpcc.Row) *contest.Entry {
 func combine(rounds []tpcc.Result) tpcc.Result {
 	byRate := slices.SortedFunc(slices.Values(rounds), func(a, b tpcc.Result) int { return cmp.Compare(a.All.Rate, b.All.Rate) })
 	all := byRate[(len(rounds)-1)/2]
-	all.Rates, all.Errors, all.All.Failed = nil, nil, 0
+	all.Rates = nil
+	all.Errors = nil
+	all.All.Failed = 0
 	for _, r := range rounds {
-		all.Rates, all.Errors = append(all.Rates, r.All.Rate), append(all.Errors, r.Errors...)
+		all.Rates = append(all.Rates, r.All.Rate)
+		all.Errors = append(all.Errors, r.Errors...)
 		all.All.Failed += r.All.Failed
 	}
 	return all

@@ -169,7 +169,12 @@ func postgresPools(clients, fixed int) []int {
 // load returns the options of a turn for the load generator.
 func (o *Options) load(r Row) load.Options {
 	l := load.Defaults()
-	l.Workload, l.Clients, l.Duration, l.Warmup, l.Keys, l.ValueSize = r.Workload, r.Clients, o.Duration, o.Warmup, o.Keys, o.ValueSize
+	l.Workload = r.Workload
+	l.Clients = r.Clients
+	l.Duration = o.Duration
+	l.Warmup = o.Warmup
+	l.Keys = o.Keys
+	l.ValueSize = o.ValueSize
 	l.Choice, l.ValueSize = r.Choice, cmp.Or(r.ValueSize, o.ValueSize)
 	if r.ValueSize > max(0, o.ValueSize) {
 		// Larger values get fewer keys, so that the amount of data, and the share of it that is cached, stay the same.

@@ -24,7 +24,9 @@ func turnOf(rate float64, p99 load.Micros, bystanders float64) *turnResult {
 func TestRows(t *testing.T) {
 	locus, etcd := &store{name: "locus", result: new(Store)}, &store{name: "etcd", result: new(Store)}
 	second := &contestant{&store{name: "postgres", result: new(Store)}, "", 0}
-	one, twelve, peer := &contestant{locus, "", 1}, &contestant{locus, "", 12}, &contestant{etcd, "", 0}
+	one := &contestant{locus, "", 1}
+	twelve := &contestant{locus, "", 12}
+	peer := &contestant{etcd, "", 0}
 	row := Row{Workload: "put", Clients: 256}
 	m := &measurement{
 		o: Options{Rows: []Row{row}, Ranges: []int{1, 12}}, contestants: []*contestant{one, twelve, peer, second},

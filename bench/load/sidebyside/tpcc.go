@@ -158,7 +158,8 @@ func (o TPCC) onEtcd(g *children.Group, servers *Etcd, report *tpcc.Report) *dat
 func (o TPCC) onPostgres(g *children.Group, servers *postgres.Servers, report *tpcc.Report) *dataSet {
 	var rows tpcc.Rows
 	for _, row := range o.Rows {
-		if row.Form = tpcc.Native; !slices.Contains(rows, row) {
+		row.Form = tpcc.Native
+		if !slices.Contains(rows, row) {
 			rows = append(rows, row)
 		}
 	}

@@ -71,7 +71,11 @@ func (d *Disk) Cut(rng *rand.Rand) Lost {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.frozen; f != nil {
-		d.root, d.journal, d.journaled, d.syncs, d.frozen = f.root, f.journal, f.journaled, f.syncs, nil
+		d.root = f.root
+		d.journal = f.journal
+		d.journaled = f.journaled
+		d.syncs = f.syncs
+		d.frozen = nil
 	}
 	l := Lost{Syncs: d.syncs}
 	if rng != nil {
@@ -154,7 +158,8 @@ func (i *Inode) cut(rng *rand.Rand, l *Lost) {
 			i.durable.pages[n] = p
 		}
 	}
-	if i.durable.size = size; size != i.seen.size || l.Pages > before.Pages || l.Torn > before.Torn {
+	i.durable.size = size
+	if size != i.seen.size || l.Pages > before.Pages || l.Torn > before.Torn {
 		l.Files++
 	}
 	i.seen.pages, i.seen.size = maps.Clone(i.durable.pages), size

@@ -213,7 +213,8 @@ func (d *Disk) change(c change) {
 		}
 	}
 	unlink := func(i *Inode) {
-		if i.links--; i.links == 0 {
+		i.links--
+		if i.links == 0 {
 			d.used -= int64(len(i.seen.pages))
 		}
 	}
@@ -280,7 +281,9 @@ func (d *Disk) Write(i *Inode, data []byte, off int64) (written int, errno sysca
 			break
 		}
 		done := copy(i.page(n)[at:], data)
-		data, off, written = data[done:], off+int64(done), written+done
+		data = data[done:]
+		off = off + int64(done)
+		written = written + done
 		i.seen.size = max(i.seen.size, off)
 	}
 	if len(data) > 0 && written == 0 {

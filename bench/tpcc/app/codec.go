@@ -38,7 +38,8 @@ func (c *codec) encode(r Row) []byte {
 
 func (c *codec) decode(data []byte, r Row) error {
 	*c = codec{decoding: true, data: data}
-	if r.columns(c); c.malformed || c.at != len(data) {
+	r.columns(c)
+	if c.malformed || c.at != len(data) {
 		return errMalformed
 	}
 	return nil
@@ -71,7 +72,8 @@ func (c *codec) bool(p *bool) {
 // length encodes n, or decodes a length that does not exceed the remaining data.
 func (c *codec) length(n int) int {
 	v := int64(n)
-	if c.ints(&v); c.decoding && (v < 0 || v > int64(len(c.data)-c.at)) {
+	c.ints(&v)
+	if c.decoding && (v < 0 || v > int64(len(c.data)-c.at)) {
 		c.malformed = true
 		return 0
 	}
@@ -83,7 +85,8 @@ func (c *codec) strings(columns ...*string) {
 		c.text = string(c.data)
 	}
 	for _, p := range columns {
-		if n := c.length(len(*p)); c.decoding {
+		n := c.length(len(*p))
+		if c.decoding {
 			*p, c.at = c.text[c.at:c.at+n], c.at+n
 		} else {
 			c.data = append(c.data, *p...)

@@ -74,7 +74,8 @@ func (g *groupReader) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record,
 	span.Start, span.End = start, slices.Concat(prefix, span.End)
 	return func(yield func(txn.Record, error) bool) {
 		for record, err := range g.tx.Scan(Groups, span) {
-			if record.Key = bytes.TrimPrefix(record.Key, prefix); !yield(record, err) {
+			record.Key = bytes.TrimPrefix(record.Key, prefix)
+			if !yield(record, err) {
 				return
 			}
 		}

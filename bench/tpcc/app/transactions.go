@@ -23,12 +23,14 @@ const (
 // newOrder enters an order and takes its items from stock (clause 2.4).
 func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 	var (
-		out                    Response
-		warehouse              Warehouse
-		district               District
-		n                      = len(r.Lines)
-		reads, stocked, writes = newBatch(2 + n), newBatch(n), newBatch(4 + n)
-		w, d                   = r.Warehouse, r.District
+		out       Response
+		warehouse Warehouse
+		district  District
+		n         = len(r.Lines)
+		reads     = newBatch(2 + n)
+		stocked   = newBatch(n)
+		writes    = newBatch(4 + n)
+		w, d      = r.Warehouse, r.District
 	)
 	reads.add(Key(Warehouses, w), &warehouse)
 	reads.add(Key(Customers, w, d, r.Customer), &out.Customer)
@@ -74,7 +76,9 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 		out.Total += out.Lines[i].Amount
 	}
 	out.Total = out.Total * (wholeRate - out.Customer.Discount) * (wholeRate + warehouse.Tax + district.Tax) / (wholeRate * wholeRate)
-	out.Warehouse, out.District, out.Orders = warehouse.Site, district.Site, []Order{order}
+	out.Warehouse = warehouse.Site
+	out.District = district.Site
+	out.Orders = []Order{order}
 	out.Customer.Data = ""
 	if err := writes.write(tx); err != nil {
 		return nil, err
@@ -101,7 +105,9 @@ func (r *Request) payment(tx txn.Tx) (*Response, error) {
 		return nil, err
 	}
 	var out Response
-	c, cw, cd := &out.Customer, r.CustomerWarehouse, r.CustomerDistrict
+	c := &out.Customer
+	cw := r.CustomerWarehouse
+	cd := r.CustomerDistrict
 	if err := Read(tx.GetForUpdate, Key(Customers, cw, cd, id), c); err != nil {
 		return nil, err
 	}

@@ -113,7 +113,8 @@ func (s *store) Load(ctx context.Context, records iter.Seq2[txn.Key, []byte]) (e
 		}
 	}
 	for _, w := range writers {
-		if closed := w.Close(); err == nil {
+		closed := w.Close()
+		if err == nil {
 			err = closed
 		}
 	}

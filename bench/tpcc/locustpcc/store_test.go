@@ -22,7 +22,10 @@ func TestAllForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(1), locustest.Functions(Procedures()...))
 		o := tpcc.Defaults()
-		o.Scale, o.Warmup, o.Duration, o.Rows = 0.01, 0, testflag.Size(30*time.Millisecond, time.Second), nil
+		o.Scale = 0.01
+		o.Warmup = 0
+		o.Duration = testflag.Size(30*time.Millisecond, time.Second)
+		o.Rows = nil
 		for _, form := range tpcc.Forms {
 			o.Rows = append(o.Rows, tpcc.Row{Form: form, Terminals: 8})
 		}

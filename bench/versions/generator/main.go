@@ -99,7 +99,8 @@ func operationOf(row string, db *client.DB) (func(ctx context.Context, key []byt
 		_, err := db.Query(ctx, ks.All(), q)
 		return err
 	}
-	switch t := locusload.NewTarget(ks); row {
+	t := locusload.NewTarget(ks)
+	switch row {
 	case "get", "get-alone":
 		return func(ctx context.Context, key []byte) error {
 			_, _, err := t.Get(ctx, key)

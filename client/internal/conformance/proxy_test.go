@@ -188,7 +188,8 @@ func (p *proxies) faultOf(node *cluster.Node, r *http.Request) *fault {
 	}
 	for _, f := range p.faults {
 		if f.Match.MatchString(text) && (f.Times == 0 || f.applied < f.Times) {
-			if f.matched++; f.matched%max(f.Every, 1) == 0 {
+			f.matched++
+			if f.matched%max(f.Every, 1) == 0 {
 				f.applied++
 				return f
 			}
@@ -200,7 +201,8 @@ func (p *proxies) faultOf(node *cluster.Node, r *http.Request) *fault {
 // happen counts a fault, and brings about its lasting effects.
 func (p *proxies) happen(f *fault, node *cluster.Node, r *http.Request) {
 	p.mu.Lock()
-	switch f.happened++; f.Kind {
+	f.happened++
+	switch f.Kind {
 	case "delay":
 		p.delayed = append(p.delayed, r)
 	case "freeze":

@@ -227,11 +227,14 @@ func (w *Window[T]) ask(ctx context.Context, i int, limit uint64) {
 			p.Span, w.parts = first, slices.Insert(w.parts, i+1, w.newPart(rest))
 		}
 	}
-	p.state, p.early, p.Limit = asked, i > 0, limit
+	p.state = asked
+	p.early = i > 0
+	p.Limit = limit
 	ctx, p.cancel = context.WithCancel(ctx)
 	w.inFlight++
 	go func() {
-		if p.page, p.err = w.o.Fetch(ctx, p.Request); p.early {
+		p.page, p.err = w.o.Fetch(ctx, p.Request)
+		if p.early {
 			w.o.Pool.end()
 			w.keepOrDiscard(p)
 		}
@@ -263,7 +266,9 @@ func (w *Window[T]) receive() {
 		}
 	}
 	if p.discarded > 0 {
-		p.state, p.expected, p.discarded = open, p.discarded, 0
+		p.state = open
+		p.expected = p.discarded
+		p.discarded = 0
 		w.release(p)
 		return
 	}
@@ -271,7 +276,8 @@ func (w *Window[T]) receive() {
 		_, rest, ok := Cut(p.Span, next, w.o.Reverse)
 		if ok || p.page.SameKey && bytes.Equal(next, p.Span.Start) {
 			after := &part[T]{Request: Request[T]{Span: rest, Bytes: min(growth*p.Bytes, w.o.PageBytes), Before: p.page.Data}}
-			if after.follows = true; p.follows {
+			after.follows = true
+			if p.follows {
 				after.expected = p.page.Bytes
 			}
 			w.parts = slices.Insert(w.parts, slices.Index(w.parts, p)+1, after)
@@ -279,7 +285,8 @@ func (w *Window[T]) receive() {
 			p.err = ErrNoProgress
 		}
 	}
-	if p.state = arrived; p.err != nil {
+	p.state = arrived
+	if p.err != nil {
 		p.state, p.page = failed, Page[T]{}
 	}
 	if p.early {

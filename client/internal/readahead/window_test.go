@@ -52,7 +52,8 @@ func number(k []byte) int { return int(k[0])<<24 | int(k[1])<<16 | int(k[2])<<8 
 
 // first returns the first record of a read of a span, and the bounds of its range.
 func (m *model) first(edges []int, span keys.Span) (record, start, end int) {
-	if record = number(span.Start); m.reverse {
+	record = number(span.Start)
+	if m.reverse {
 		record = number(span.End) - 1
 	}
 	i, _ := slices.BinarySearch(edges, record+1)
@@ -81,11 +82,14 @@ func (m *model) fetch(ctx context.Context, r Request[[]int]) (p Page[[]int], _ e
 		step = -1
 	}
 	for ; at >= start && at < end && r.Span.Contains(key(at)) && p.Bytes < r.Bytes && (r.Limit == 0 || p.Records < r.Limit); at += step {
-		p.Data, p.Bytes, p.Records = append(p.Data, at), p.Bytes+m.size(at), p.Records+1
+		p.Data = append(p.Data, at)
+		p.Bytes = p.Bytes + m.size(at)
+		p.Records = p.Records + 1
 	}
 	m.served += p.Bytes
 	if at >= 0 && r.Span.Contains(key(at)) && (r.Limit == 0 || p.Records < r.Limit) {
-		if p.Next = key(at); m.reverse {
+		p.Next = key(at)
+		if m.reverse {
 			p.Next = key(at + 1)
 		}
 	}
@@ -125,8 +129,13 @@ func TestL26PagesTileTheSpan(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 0))
 			m := newModel(1+rnd.IntN(30), 1+rnd.IntN(20))
-			m.reverse, m.pool.MaxRequests, m.pool.MaxBytes = rnd.IntN(2) == 0, rnd.Int64N(40), rnd.Int64N(500)
-			page, width, limit, stop := 1+rnd.IntN(200), 1+rnd.IntN(Wide), rnd.IntN(2)*rnd.IntN(m.records+5), rnd.IntN(2*m.records)
+			m.reverse = rnd.IntN(2) == 0
+			m.pool.MaxRequests = rnd.Int64N(40)
+			m.pool.MaxBytes = rnd.Int64N(500)
+			page := 1 + rnd.IntN(200)
+			width := 1 + rnd.IntN(Wide)
+			limit := rnd.IntN(2) * rnd.IntN(m.records+5)
+			stop := rnd.IntN(2 * m.records)
 			m.delay = func() time.Duration { return time.Duration(rnd.IntN(5)) }
 			m.size = func(record int) int { return 1 + int(seed%2)*(record%3/2)*record }
 			m.before = func(int) error {
@@ -171,7 +180,9 @@ func TestL26FailuresAhead(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m, healed, refused := newModel(10, 10), false, false
+				m := newModel(10, 10)
+				healed := false
+				refused := false
 				m.before = func(first int) error {
 					if first/10 != 3 || healed {
 						return nil
@@ -206,7 +217,8 @@ func TestL26LateFailure(t *testing.T) {
 			m.mu.Unlock()
 			time.Sleep(roundTrip)
 			m.mu.Lock()
-			if attempts++; attempts == 1 {
+			attempts++
+			if attempts == 1 {
 				return context.DeadlineExceeded
 			}
 			return nil
@@ -241,7 +253,11 @@ func TestRoundTripsGrowWithBytes(t *testing.T) {
 // TestLargeRecords: pages that exceed their requests neither stall the read, nor fill the memory, nor narrow the window
 // for good.
 func TestLargeRecords(t *testing.T) {
-	const page, ranges, perRange = 1 << 20, 400, 4
+	const (
+		page     = 1 << 20
+		ranges   = 400
+		perRange = 4
+	)
 	for _, c := range []struct {
 		name  string
 		size  int
@@ -253,7 +269,10 @@ func TestLargeRecords(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m, began, total, most := newModel(ranges, perRange), time.Now(), 0, int64(0)
+				m := newModel(ranges, perRange)
+				began := time.Now()
+				total := 0
+				most := int64(0)
 				m.size = func(i int) int {
 					if c.large(i) {
 						return c.size
@@ -312,7 +331,8 @@ func TestPagesMustMakeProgress(t *testing.T) {
 					return Page[string]{Data: fmt.Sprint(r.Before, "x"), Next: key(next), SameKey: sameKey}, nil
 				},
 			})
-			if _, err := w.Next(t.Context()); sameKey && bytes.Equal(key(next), span.Start) {
+			_, err := w.Next(t.Context())
+			if sameKey && bytes.Equal(key(next), span.Start) {
 				second, _ := w.Next(t.Context())
 				require.Equal(t, "xx", second)
 			} else {

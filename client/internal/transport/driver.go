@@ -188,7 +188,10 @@ func (d *Driver) perform(e *clientcore.Effects) {
 		}
 		var more clientcore.Effects
 		d.core.Take(&more)
-		e.Sends, e.Routes, e.RoutesLimit, e.RoutesLast = more.Sends, more.Routes, more.RoutesLimit, more.RoutesLast
+		e.Sends = more.Sends
+		e.Routes = more.Routes
+		e.RoutesLimit = more.RoutesLimit
+		e.RoutesLast = more.RoutesLast
 		e.Done = append(e.Done, more.Done...)
 	}
 	d.flush()

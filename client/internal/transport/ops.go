@@ -74,7 +74,9 @@ func (d *Driver) DoAll(ctx context.Context, ops []clientcore.Op, timeout time.Du
 	}
 	parent := traceparent.From(ctx)
 	for i := range ops {
-		ops[i].Deadline, ops[i].Traceparent, ops[i].Tag = timeout, parent, d.newWaiter()
+		ops[i].Deadline = timeout
+		ops[i].Traceparent = parent
+		ops[i].Tag = d.newWaiter()
 	}
 	ids, refused := d.SubmitAll(ops)
 	var first error

@@ -111,7 +111,9 @@ func (a *Accumulator) origin(name []byte) *histogram {
 		h = new(histogram)
 		a.origins[string(name)] = h
 	}
-	a.last, a.lastOrigin, a.lastWord = h, string(name), noWord
+	a.last = h
+	a.lastOrigin = string(name)
+	a.lastWord = noWord
 	if len(name) == 3 {
 		a.lastWord = wordOf(a.lastOrigin)
 	}

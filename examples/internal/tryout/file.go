@@ -53,7 +53,8 @@ func Lines(ctx context.Context, db *client.DB, keyspace, file string) *client.Ke
 	defer w.Close()
 	number := 0
 	for line := range strings.SplitSeq(readText(file), "\n") {
-		if number++; strings.TrimSpace(line) != "" {
+		number++
+		if strings.TrimSpace(line) != "" {
 			put(w, file, number, []byte(line))
 		}
 	}
@@ -81,7 +82,8 @@ func CSV(ctx context.Context, db *client.DB, keyspace, file string, columns ...s
 		if err != nil {
 			fail("%s: %w", file, err)
 		}
-		if line, _ := rows.FieldPos(0); header == nil {
+		line, _ := rows.FieldPos(0)
+		if header == nil {
 			header = locate(file, row, columns)
 		} else {
 			put(w, file, line, object(file, line, header, row))
@@ -155,7 +157,8 @@ func readText(file string) string {
 	}
 	number := 0
 	for line := range strings.Lines(text) {
-		if number++; !utf8.ValidString(line) || strings.Contains(line, "\x00") {
+		number++
+		if !utf8.ValidString(line) || strings.Contains(line, "\x00") {
 			fail("%s, line %d: this is not text in UTF-8; convert the file, for example with iconv -f windows-1252 -t utf-8", file, number)
 		}
 	}

@@ -177,7 +177,9 @@ func (d *deploy) apply(ctx context.Context) error {
 	// After an interrupted restore, the record's module is the only one that may run, so it stays until the activation.
 	active := slices.ContainsFunc(d.Functions, func(f client.FunctionInfo) bool { return f.Active && f.Hash == d.Hash })
 	if !active && !d.Restoring {
-		d.Hash, d.Definition = d.hash, d.module.Definition // the cluster does not keep a module that has never been active
+		// the cluster does not keep a module that has never been active
+		d.Hash = d.hash
+		d.Definition = d.module.Definition
 	}
 	for _, s := range slices.Concat(d.steps[:]...) {
 		if d.OnStep != nil {
@@ -212,7 +214,9 @@ func (d *deploy) register(ctx context.Context, opts ...client.RegisterOption) er
 }
 
 func (d *deploy) activate(ctx context.Context) error {
-	d.Hash, d.Definition, d.Counters = d.hash, d.module.Definition, with(d.Counters, d.code.Counters...)
+	d.Hash = d.hash
+	d.Definition = d.module.Definition
+	d.Counters = with(d.Counters, d.code.Counters...)
 	if err := d.save(ctx); err != nil {
 		return err
 	}

@@ -65,7 +65,8 @@ func (d *deploy) planJob(f appdef.Function) error {
 	} else if err := cmp.Or(errorOf(cron.Parse(f.Schedule)), cron.CheckDialect(f.Schedule)); err != nil && f.Schedule != "" {
 		return fmt.Errorf("schedule: %w", err)
 	}
-	ks, name := d.db.Keyspace(d.name), appfmt.Name(d.name, f.Name)
+	ks := d.db.Keyspace(d.name)
+	name := appfmt.Name(d.name, f.Name)
 	j := client.JobStatus{ID: name, Work: name, Kind: kindOf(f)}
 	i := slices.IndexFunc(d.Jobs, func(j client.JobStatus) bool { return d.manages(j) && j.Work == name })
 	if i >= 0 {
@@ -111,7 +112,8 @@ func (d *deploy) planJob(f appdef.Function) error {
 		if err == nil {
 			err = job.Resume(ctx, client.Version(d.versionOf(f).Version))
 		}
-		if d.Held = without(d.Held, f.Name); err != nil || j.State != client.JobPaused {
+		d.Held = without(d.Held, f.Name)
+		if err != nil || j.State != client.JobPaused {
 			return err
 		}
 		return d.catchUp(ctx, job) // only a running trigger notices that it has lost changes
@@ -120,7 +122,8 @@ func (d *deploy) planJob(f appdef.Function) error {
 }
 
 func (d *deploy) planPause(phase int, j *client.JobStatus) {
-	if job := d.db.Job(j.ID); d.manages(*j) && j.State == client.JobRunning {
+	job := d.db.Job(j.ID)
+	if d.manages(*j) && j.State == client.JobRunning {
 		j.State, d.Held = client.JobPaused, with(d.Held, member(j.Work))
 		d.add(phase, "pause "+titleOf(*j), func(ctx context.Context) error { return cmp.Or(d.catchUp(ctx, job), job.Pause(ctx)) })
 	}

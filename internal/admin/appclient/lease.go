@@ -32,7 +32,8 @@ const (
 // exclusively runs f with the app's lease. A holder that has lost it commits no transaction of d.run, and begins no further
 // step. Its activation may be on its way, so nodes activate only the module that the app's record names.
 func (d *deploy) exclusively(ctx context.Context, f func(context.Context) error) error {
-	id, plain := []byte(rand.Text()), tableclient.Runner(d.db)
+	id := []byte(rand.Text())
+	plain := tableclient.Runner(d.db)
 	d.run.View = plain.View
 	d.run.Transact = func(ctx context.Context, f func(txn.Tx) error) error {
 		return plain.Transact(ctx, func(tx txn.Tx) error {

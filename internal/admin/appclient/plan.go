@@ -25,7 +25,8 @@ const maxFullName = 100
 
 // plan compares the code with the cluster. It only reads.
 func (d *deploy) plan(ctx context.Context) (err error) {
-	d.Plan, d.steps = Plan{Steps: []string{}}, [phases][]step{}
+	d.Plan = Plan{Steps: []string{}}
+	d.steps = [phases][]step{}
 	if d.App, err = Describe(ctx, d.db, d.name); err != nil && !errors.Is(err, ErrNoApp) {
 		return err
 	}
@@ -48,7 +49,8 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 			return fmt.Errorf("function %q: %w", f.Name, err)
 		}
 	}
-	if d.planUnused(); len(d.steps[pruning]) > 0 {
+	d.planUnused()
+	if len(d.steps[pruning]) > 0 {
 		if err := d.checkPending(ctx); err != nil {
 			return err
 		}
@@ -89,7 +91,9 @@ func (d *deploy) table(name string) *tables.Table {
 }
 
 func (d *deploy) planTable(declared appdef.Table) error {
-	name, t, want := declared.Name, d.table(declared.Name), declared.Spec()
+	name := declared.Name
+	t := d.table(declared.Name)
+	want := declared.Spec()
 	has, exists := d.Tables[name]
 	define := func(ctx context.Context) error {
 		spec := want
@@ -180,7 +184,8 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 			d.add(adding, "remove the unfinished "+what, drop)
 		case i < 0:
 			want.Indexes = append(want.Indexes, x)
-			if d.unused(what, drop); x.Unique && !d.Prune {
+			d.unused(what, drop)
+			if x.Unique && !d.Prune {
 				d.Warnings = append(d.Warnings, fmt.Sprintf(`the unique %s is not in the code, but refuses duplicates, also of a missing `+
 					`field, until "locus table drop-index %s %s"`, what, t.Name(), x.Name))
 			}

@@ -81,7 +81,8 @@ func limits(nodes []client.NodeInfo) (lines []string) {
 			if l.Object != "" {
 				name += " (" + l.Object + ")"
 			}
-			if reporters[name] = append(reporters[name], n.Store); l.Used >= highest[name].Used {
+			reporters[name] = append(reporters[name], n.Store)
+			if l.Used >= highest[name].Used {
 				highest[name] = l
 			}
 		}

@@ -11,7 +11,9 @@ import (
 func OldTransactions(nodes []client.NodeInfo) (all client.OldTransactions) {
 	for _, n := range nodes {
 		if old := n.OldTransactions; old != nil && n.State == "up" {
-			all.IDs, all.Ranges, all.More = append(all.IDs, old.IDs...), append(all.Ranges, old.Ranges...), all.More || old.More
+			all.IDs = append(all.IDs, old.IDs...)
+			all.Ranges = append(all.Ranges, old.Ranges...)
+			all.More = all.More || old.More
 		}
 	}
 	slices.Sort(all.IDs)

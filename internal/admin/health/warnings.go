@@ -124,7 +124,9 @@ func NeedsRanges(s client.Status) bool {
 // lostMajorities tells of the ranges that have lost the majority of their replicas, and of the nodes that they need. It is
 // empty if there are none.
 func lostMajorities(ranges []client.RangeInfo, nodes []client.NodeInfo) string {
-	up, lost, needed := Up(nodes), 0, map[client.StoreID]bool{}
+	up := Up(nodes)
+	lost := 0
+	needed := map[client.StoreID]bool{}
 	for i, r := range ranges {
 		if r.Keyspace == "" && i < len(ranges)-1 {
 			continue // its keyspace was dropped; the last one is for keyspaces to come
@@ -144,7 +146,9 @@ func lostBy(lost int, needed map[client.StoreID]bool, nodes []client.NodeInfo) s
 	if lost == 0 || len(needed) == 0 {
 		return ""
 	}
-	address, successor, with := map[client.StoreID]string{}, map[string]client.StoreID{}, map[client.StoreID]string{}
+	address := map[client.StoreID]string{}
+	successor := map[string]client.StoreID{}
+	with := map[client.StoreID]string{}
 	for _, n := range nodes {
 		address[n.Store] = n.Address
 		if hasEnded(n.Certificate) {
@@ -181,7 +185,8 @@ func Silent(r client.RangeInfo, up map[client.StoreID]bool) (silent []client.Sto
 		if rep.Role == "learner" {
 			continue
 		}
-		if voters++; !up[rep.Store] {
+		voters++
+		if !up[rep.Store] {
 			silent = append(silent, rep.Store)
 		}
 	}

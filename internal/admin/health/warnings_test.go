@@ -48,7 +48,9 @@ func TestLargestKeyspaces(t *testing.T) {
 // TestFullDisk: the text about a node whose disk is nearly full matches the state of its replicas.
 func TestFullDisk(t *testing.T) {
 	full := func(f client.FullStore) string {
-		f.Store, f.AvailableBytes, f.MinFreeBytes = 4, 1e9, 2e9
+		f.Store = 4
+		f.AvailableBytes = 1e9
+		f.MinFreeBytes = 2e9
 		return fullDisk(f, 0)
 	}
 	const begin = "s4 has 1.0 GB free and needs 2.0 GB (--min-free-bytes): "
@@ -66,7 +68,9 @@ func TestFullDisk(t *testing.T) {
 // TestNoRoomForReplicas: if ranges lack replicas because no disk has room for them, the state names those disks.
 func TestNoRoomForReplicas(t *testing.T) {
 	s := healthy
-	s.Ranges, s.WantedReplicas, s.UnderReplicated = 3, 3, 2
+	s.Ranges = 3
+	s.WantedReplicas = 3
+	s.UnderReplicated = 2
 	require.Equal(t, "2 of 3 ranges have fewer replicas than they want", Missing(s, nil))
 	s.WithoutRoom = []client.FullStore{{Store: 2, AvailableBytes: 12e9, MinFreeBytes: 13e9}, {Store: 3}}
 	require.Equal(t, "2 of 3 ranges have fewer replicas than they want: no room on the disk of s2 and s3", Missing(s, nil))

@@ -64,7 +64,8 @@ func Locks(ctx context.Context, db *client.DB, f Filter) ([]Lock, bool, error) {
 func findLocks(scan Scanner, keyspace string, prefix []byte, limit int) (list []Lock, more bool, _ error) {
 	records, most := 0, 2*limit+patience*pageRecords // which allows for ordinary records, and for locks that were just released
 	err := scan(Scan{Prefix: prefix, Limit: most}, func(item client.Item) bool {
-		if records++; lockqueue.IsRecord(item.Key, item.Value) {
+		records++
+		if lockqueue.IsRecord(item.Key, item.Value) {
 			// The record of the holder precedes that of the queue.
 			name := lockqueue.NameOf(item.Key)
 			if bytes.Equal(item.Key, lockqueue.HolderKey(name)) {

@@ -47,9 +47,13 @@ func FindQueues(scan Scanner, prefix []byte, limit int) (queues []queuefmt.Keys,
 		err := scan(Scan{Prefix: prefix, After: after, Limit: pageRecords}, func(item client.Item) bool {
 			keys := queuefmt.Keys(item.Key[:bytes.IndexByte(item.Key, queuefmt.Delimiter)+1])
 			if _, ok := queuefmt.QueueOf(item.Key, item.Value); ok && keys != found {
-				queues, found, misses = append(queues, keys), keys, -1
+				queues = append(queues, keys)
+				found = keys
+				misses = -1
 			}
-			after, records, size = append(after[:0:0], item.Key...), records+1, size+len(item.Value)
+			after = append(after[:0:0], item.Key...)
+			records = records + 1
+			size = size + len(item.Value)
 			return size < pageBytes
 		})
 		if err != nil || records < pageRecords && size < pageBytes {
@@ -99,7 +103,11 @@ type Budget struct{ used atomic.Int64 }
 
 // limit returns the number of records that the next scan may read.
 func (b *Budget) limit() int {
-	const least, most, total = 100, 100_000, 1_000_000
+	const (
+		least = 100
+		most  = 100_000
+		total = 1_000_000
+	)
 	if b == nil {
 		return 0
 	}

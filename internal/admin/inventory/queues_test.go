@@ -22,7 +22,8 @@ func (r records) scanner(read *int) Scanner {
 	return func(s Scan, visit func(client.Item) bool) error {
 		i, _ := slices.BinarySearch(sorted, max(string(s.Prefix), string(s.After)+"\x00"))
 		for n := 0; i < len(sorted) && strings.HasPrefix(sorted[i], string(s.Prefix)) && (s.Limit == 0 || n < s.Limit); i, n = i+1, n+1 {
-			if *read++; !visit(client.Item{Key: []byte(sorted[i]), Value: r[sorted[i]]}) {
+			*read++
+			if !visit(client.Item{Key: []byte(sorted[i]), Value: r[sorted[i]]}) {
 				break
 			}
 		}
@@ -68,7 +69,9 @@ func TestFindQueuesGivesUpOnOrdinaryData(t *testing.T) {
 }
 
 func TestCountJobsIsBounded(t *testing.T) {
-	r, keys, read := records{}, queuefmt.KeysOf("q"), 0
+	r := records{}
+	keys := queuefmt.KeysOf("q")
+	read := 0
 	r[string(keys.State())] = queuefmt.Encode(queuefmt.State{Head: 7, Tail: 1_000_007}, nil)
 	r[string(keys.Position(7))] = queuefmt.EncodeReady(queuefmt.Ready{}, 400, 900)
 	for i := range 300 {

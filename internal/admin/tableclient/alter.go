@@ -25,7 +25,8 @@ func Protect(ctx context.Context, db *client.DB, t *tables.Table) error {
 	var first tables.Problem
 	problems := 0
 	err = t.Check(ctx, Runner(db), func(p tables.Problem) {
-		if problems++; problems == 1 {
+		problems++
+		if problems == 1 {
 			first = p
 		}
 	})
@@ -50,7 +51,8 @@ func Unprotect(ctx context.Context, db *client.DB, t *tables.Table) error {
 // SetTTL sets the Spec.TTL of a protected table. It applies to later writes.
 func SetTTL(ctx context.Context, db *client.DB, t *tables.Table, ttl string) error {
 	s, err := Describe(ctx, db, t)
-	if s.TTL = ttl; err == nil {
+	s.TTL = ttl
+	if err == nil {
 		err = t.Validate(s)
 	}
 	if err != nil {

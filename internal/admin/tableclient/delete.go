@@ -52,7 +52,8 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 		return span, "", d.Table.Errorf(tables.ErrInvalid, "it has no partitions; select the records by the condition alone")
 	}
 	const refused = "nothing was deleted, because the condition may be wrong: "
-	span, where = d.keyspace().Prefix(d.Prefix), Scope{Where: d.Table.Condition()}.And(where)
+	span = d.keyspace().Prefix(d.Prefix)
+	where = Scope{Where: d.Table.Condition()}.And(where)
 	all, err := d.DB.Query(ctx, span, client.Query{Where: where})
 	if err != nil {
 		return span, "", err
@@ -118,19 +119,22 @@ func (d Deletion) Run(ctx context.Context, deleted func(int64)) error {
 // remove deletes those of some selected records that still match, until the batch is full. It returns how many records it has
 // passed, and sets n to how many of them it has deleted.
 func (d Deletion) remove(ctx context.Context, b tables.Batch, records []txn.Record, where string, n *int64) (passed int, _ error) {
-	records, *n = records[:min(b.Limit, len(records))], 0
+	records = records[:min(b.Limit, len(records))]
+	*n = 0
 	wanted := make([]txn.Key, len(records))
 	for i, r := range records {
 		wanted[i] = txn.Key{Keyspace: d.keyspace().Name(), Key: r.Key}
 	}
 	values, err := b.Tx.GetMany(wanted...)
 	for err = cmp.Or(err, d.Table.PrefetchCopies(b.Tx, wanted)); err == nil && passed < len(records) && !b.Full(); passed++ {
-		selected, value := records[passed:passed+1], values[passed]
+		selected := records[passed : passed+1]
+		value := values[passed]
 		if value != nil && !bytes.Equal(value, selected[0].Value) { // if it changes once more, the commit fails
 			selected, err = d.find(ctx, d.only(selected[0].Key), where, 1)
 		}
 		if selected != nil && value != nil && bytes.Equal(value, selected[0].Value) {
-			*n, err = *n+1, d.Table.Delete(prefetched{b.Tx, b.Tx.(txn.Writer)}, d.Table.KeyAt(selected[0].Key))
+			*n = *n + 1
+			err = d.Table.Delete(prefetched{b.Tx, b.Tx.(txn.Writer)}, d.Table.KeyAt(selected[0].Key))
 		}
 	}
 	return passed, err

@@ -99,7 +99,8 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 		return nil, err
 	}
 	l.unique = slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique })
-	l.queue, l.room = make(chan *Record, loadRecords), semaphore.NewWeighted(loadBytes)
+	l.queue = make(chan *Record, loadRecords)
+	l.room = semaphore.NewWeighted(loadBytes)
 	l.rounds, ctx = errgroup.WithContext(ctx)
 	l.admit = func(bytes int64) error { return l.room.Acquire(ctx, bytes) }
 	l.rounds.Go(func() error { return l.drain(ctx) })
@@ -126,8 +127,10 @@ func (l *Loader) Add(r Record) bool {
 	if err == nil && len(r.row.JSON) > client.MaxValueLen {
 		err = l.table.Errorf(tables.ErrInvalid, "the record has %d bytes, and the limit is %d", len(r.row.JSON), client.MaxValueLen)
 	}
-	if r.JSON = nil; err != nil {
-		r.settled, r.refusal = true, txops.Refuse(err)
+	r.JSON = nil
+	if err != nil {
+		r.settled = true
+		r.refusal = txops.Refuse(err)
 		l.report(&r)
 		return true
 	}
@@ -169,7 +172,8 @@ func (l *Loader) drain(ctx context.Context) error {
 		}
 		l.room.Release(size)
 		err := l.writeRound(ctx, slices.Clone(round), size)
-		if l.report(round...); err != nil {
+		l.report(round...)
+		if err != nil {
 			return err
 		}
 	}
@@ -240,7 +244,8 @@ func (l *Loader) keeps(stored []byte) bool {
 
 // components returns, for each set, the index of the last set that a chain of intersections connects it to (union-find).
 func components(sets [][]string) []int {
-	parent, last := make([]int, len(sets)), map[string]int{}
+	parent := make([]int, len(sets))
+	last := map[string]int{}
 	for i, set := range sets {
 		parent[i] = i
 		for _, element := range set {
@@ -265,7 +270,8 @@ func (l *Loader) writeInOrder(ctx context.Context, records []*Record) error {
 		}
 		l.fresh.Add(1)
 		for _, r := range records[:n] {
-			if r.settled = true; r.Replaced {
+			r.settled = true
+			if r.Replaced {
 				l.fresh.Store(0)
 			}
 		}
@@ -276,11 +282,14 @@ func (l *Loader) writeInOrder(ctx context.Context, records []*Record) error {
 
 // writeBatch writes the first n records.
 func (l *Loader) writeBatch(b tables.Batch, records []*Record) (n int, err error) {
-	keyspace, bulk := l.table.Keyspaces()[0], b.Tx.(tables.BulkTx)
+	keyspace := l.table.Keyspaces()[0]
+	bulk := b.Tx.(tables.BulkTx)
 	var tx txn.Tx = prefetched{b.Tx, b.Tx.(txn.Writer)}
-	keys, rows := make([]txn.Key, len(records)), make([]*tables.Row, len(records))
+	keys := make([]txn.Key, len(records))
+	rows := make([]*tables.Row, len(records))
 	for i, r := range records {
-		keys[i], rows[i] = txn.Key{Keyspace: keyspace, Key: r.key}, r.row
+		keys[i] = txn.Key{Keyspace: keyspace, Key: r.key}
+		rows[i] = r.row
 	}
 	if !b.Again && l.fresh.Load() >= assumeAfter {
 		err = bulk.AssumeAbsent(keys...)
@@ -320,7 +329,8 @@ func (l *Loader) report(records ...*Record) {
 		if !r.settled {
 			continue
 		}
-		if l.done(*r, r.refusal); r.refusal == nil {
+		l.done(*r, r.refusal)
+		if r.refusal == nil {
 			l.unset = slices.DeleteFunc(l.unset, func(f tables.Field) bool { return f.IsSet(r.row.JSON) })
 		}
 	}
@@ -355,7 +365,8 @@ func DeleteAll(ctx context.Context, db *client.DB, t *tables.Table, q tables.Que
 		if err != nil {
 			return Explain(t, err)
 		}
-		if deleted(rows); next == "" {
+		deleted(rows)
+		if next == "" {
 			return nil
 		}
 		q.Cursor = next

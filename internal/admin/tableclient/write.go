@@ -30,7 +30,8 @@ func Write(ctx context.Context, db *client.DB, ops ...txops.Op) (results []json.
 	if err != nil {
 		return nil, err
 	}
-	if home = near(ctx, t, home); !t.Partitioned() {
+	home = near(ctx, t, home)
+	if !t.Partitioned() {
 		results, err = transact(ctx, db.Keyspace(home.Keyspace).Key(home.Key), func(tx txn.Tx) ([]json.RawMessage, error) {
 			return txops.DoAll(tx, ops)
 		})
@@ -147,7 +148,8 @@ func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.
 	}
 	ops := make([]txops.Op, len(rows))
 	for i, row := range rows {
-		if ops[i] = (txops.Op{Op: "table.insert", Table: t.Name(), Record: row.JSON}); t.TTL() != 0 {
+		ops[i] = (txops.Op{Op: "table.insert", Table: t.Name(), Record: row.JSON})
+		if t.TTL() != 0 {
 			ops[i].TTL = t.TTL().String()
 		}
 	}

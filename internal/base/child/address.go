@@ -40,7 +40,8 @@ func FreeAddress(host string) (string, error) {
 			continue
 		}
 		owner, err := own(port)
-		if last = err; err != nil {
+		last = err
+		if err != nil {
 			continue
 		}
 		addr := fmt.Sprintf("%s:%d", host, port)

@@ -69,7 +69,10 @@ func (s Spec) start(stdout *os.File) (*Process, error) {
 	}
 	defer log.Close()
 	cmd := exec.Command(s.Path, s.Args...)
-	cmd.Stdout, cmd.Stderr, cmd.Dir, cmd.Env = log, log, s.Dir, s.Env
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.Dir = s.Dir
+	cmd.Env = s.Env
 	if stdout != nil {
 		cmd.Stdout = stdout
 	}

@@ -222,7 +222,8 @@ func readFile(file string) ([]byte, error) {
 		return nil, fmt.Errorf("%s has %d bytes: too large for a PEM certificate file", file, info.Size())
 	}
 	text, err := os.ReadFile(file)
-	switch dir := filepath.Dir(file); {
+	dir := filepath.Dir(file)
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if _, missing := os.Stat(dir); errors.Is(missing, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%w: there is no directory %s", err, dir)

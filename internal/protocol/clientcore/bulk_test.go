@@ -33,7 +33,8 @@ func TestRefusedBulkWritesFollowTheFloor(t *testing.T) {
 		pauses, refusals := 0, 0
 		for len(b.done) < writes {
 			round := b.sends
-			if b.sends = nil; len(round) == 0 {
+			b.sends = nil
+			if len(round) == 0 {
 				pauses++
 				b.pass(250 * time.Millisecond)
 				b.take()

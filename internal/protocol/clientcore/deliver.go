@@ -460,7 +460,8 @@ func (c *Core) misrouted(o *op, m *locuspb.Error) {
 		return
 	}
 	if !moved && api.Code(m.Code) != api.CodeNotLeaseholder {
-		if o.misses++; o.misses >= maxMisses {
+		o.misses++
+		if o.misses >= maxMisses {
 			o.misses = 0
 			c.routes.evict(r)
 		}

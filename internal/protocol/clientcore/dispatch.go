@@ -51,7 +51,9 @@ func (c *Core) dispatch(o *op) {
 		return
 	}
 	o.rangeID, o.bounds = r.desc.ID, r.desc.Epoch.Bounds
-	o.route, o.covered, o.term = r, r.desc.Span, 0
+	o.route = r
+	o.covered = r.desc.Span
+	o.term = 0
 	if r.leaseholder != 0 {
 		o.term = r.term
 	}
@@ -153,21 +155,27 @@ func (c *Core) ask(o *op) {
 	if c.asked != nil {
 		return
 	}
-	span, limit, last := keys.Span{Start: o.key}, uint64(routesLimit), uint64(0)
+	span := keys.Span{Start: o.key}
+	limit := uint64(routesLimit)
+	last := uint64(0)
 	switch {
 	case o.kind == kindPure:
 		span, limit = keys.KeyspaceSpan(0), 1
 	case o.kind == kindFresh || o.kind == kindLocate:
 		span, limit = o.span, 0
 	case o.reverse:
-		span, limit, last = o.span, 0, routesLimit
+		span = o.span
+		limit = 0
+		last = routesLimit
 	default:
 		if id, ok := keys.KeyspaceOf(o.key); ok {
 			span.End = keys.KeyspaceSpan(id).End
 		}
 	}
 	c.asked = &span
-	c.out.Routes, c.out.RoutesLimit, c.out.RoutesLast = c.asked, limit, last
+	c.out.Routes = c.asked
+	c.out.RoutesLimit = limit
+	c.out.RoutesLast = last
 }
 
 // refresh asks for newer routes after a failure that suggests that the cached ones are outdated. It does so at most
@@ -199,7 +207,9 @@ func (c *Core) dispatchAnywhere(o *op) {
 		c.park(o)
 		return
 	}
-	o.rangeID, o.bounds, o.route = 0, 0, nil
+	o.rangeID = 0
+	o.bounds = 0
+	o.route = nil
 	c.send(o, s)
 }
 
@@ -299,7 +309,9 @@ func (c *Core) send(o *op, s *store) {
 		o.attempt = 2 // the counter overflowed: 0 means "never sent", and 1 that the caller's own message is sent
 	}
 	o.refused, o.answered = false, false
-	o.phase, o.store, o.link = phaseSent, s, 0
+	o.phase = phaseSent
+	o.store = s
+	o.link = 0
 	s.outstanding++
 	o.sentAt = c.now
 	c.timers.set(o, min(o.deadline, c.now+c.pingAfter()))

@@ -126,8 +126,13 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 
 // send adds the options to a request, whose page gets one of several equal shares of FeedOptions.Bytes.
 func (f *Feed) send(p *FeedPart, r *locuspb.ChangesRequest, shares int) {
-	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, cmp.Or(f.o.Bytes, feedBytes)/shares))
-	r.Expiries, r.Watch, r.Types, r.Causes = f.o.Expiries, f.o.ID, f.o.Types, f.o.Causes
+	r.Where = f.o.Where
+	r.Previous = f.o.Previous
+	r.MaxBytes = uint64(max(leastPage, cmp.Or(f.o.Bytes, feedBytes)/shares))
+	r.Expiries = f.o.Expiries
+	r.Watch = f.o.ID
+	r.Types = f.o.Types
+	r.Causes = f.o.Causes
 	if f.o.PageBytes > 0 {
 		r.MaxBytes = f.o.PageBytes
 	}
@@ -176,7 +181,8 @@ func (f *Feed) Answered(p *FeedPart, d Done) error {
 		p.done = p.done.After(page, 0)
 	}
 	p.begun = true
-	if f.unbegun--; !f.uneven {
+	f.unbegun--
+	if !f.uneven {
 		f.ask(p, p.done)
 	} else if f.unbegun == 0 {
 		f.even()
@@ -266,7 +272,9 @@ func (f *Feed) Next() *locuspb.Change {
 				f.rounds.short = f.shortPosition()
 			}
 			f.part.done = f.part.done.After(f.page, f.taken)
-			f.part, f.page, f.resolved = nil, nil, 0
+			f.part = nil
+			f.page = nil
+			f.resolved = 0
 		}
 		if len(f.rounds.left) > 0 {
 			if !f.advanceRound() {
@@ -281,7 +289,10 @@ func (f *Feed) Next() *locuspb.Change {
 		f.pages[0], f.pages = nil, f.pages[1:]
 		f.divide(p)
 		f.join(p)
-		f.part, f.page, f.taken, p.arrived = p, p.arrived, 0, nil
+		f.part = p
+		f.page = p.arrived
+		f.taken = 0
+		p.arrived = nil
 		f.ask(p, p.done.After(f.page, len(f.page.Changes)))
 	}
 	return nil

@@ -38,7 +38,8 @@ func (p *FeedPart) InRound() bool { return p.origin != nil }
 // the number of parts, each of which can cost a Raft entry. REQUIRES: Stalled.
 func (f *Feed) BeginRound(least hlc.Timestamp) int {
 	r := &f.rounds
-	r.stalled, r.upTo = false, least
+	r.stalled = false
+	r.upTo = least
 	for _, p := range f.parts {
 		for _, piece := range p.done {
 			r.upTo = max(r.upTo, piece.Done, hlc.Timestamp(p.arrived.GetTo()))
@@ -59,7 +60,8 @@ func (f *Feed) BeginRound(least hlc.Timestamp) int {
 
 // askInRound makes the request for the first piece that is behind the round, if there is one.
 func (f *Feed) askInRound(q *FeedPart, done frontier.Frontier, shares int) {
-	q.request, q.arrived = nil, nil
+	q.request = nil
+	q.arrived = nil
 	if i := slices.IndexFunc(done, func(p frontier.Piece) bool { return p.Existing || p.Done < f.rounds.upTo }); i >= 0 {
 		request := done[i : i+1].Request()
 		request.UpTo = uint64(f.rounds.upTo)
@@ -72,12 +74,16 @@ func (f *Feed) advanceRound() bool {
 	r := &f.rounds
 	switch q := r.left[0]; {
 	case q.arrived != nil:
-		f.part, f.page, f.taken = q.origin, q.arrived, 0
+		f.part = q.origin
+		f.page = q.arrived
+		f.taken = 0
 		f.askInRound(q, f.part.done.After(f.page, len(f.page.Changes)), 1)
 	case q.request == nil:
-		r.short, r.left = r.short.Raise(q.origin.done.Span(), r.upTo), r.left[1:]
+		r.short = r.short.Raise(q.origin.done.Span(), r.upTo)
+		r.left = r.left[1:]
 	case q.unavailable: // a longer position is better than waiting for a range that may be lost
-		q.origin.unavailable, r.left = true, r.left[1:]
+		q.origin.unavailable = true
+		r.left = r.left[1:]
 	default:
 		return false
 	}

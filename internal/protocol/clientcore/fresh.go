@@ -91,7 +91,8 @@ func (c *Core) childDone(child *op, d Done) {
 		c.addChild(parent, rest)
 		return
 	}
-	if parent.pending--; parent.pending == 0 {
+	parent.pending--
+	if parent.pending == 0 {
 		c.finish(parent, Done{Timestamp: max(parent.clock, parent.token, c.token)})
 	}
 }

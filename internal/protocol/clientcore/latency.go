@@ -21,7 +21,11 @@ const (
 
 // If a request that several nodes could serve takes longer than SlowAnswer, the client asks for the list of nodes, at most once
 // in AskNodesEvery. It chooses those that the list calls slow last, for AvoidSlowFor.
-const SlowAnswer, AskNodesEvery, AvoidSlowFor = 100 * time.Millisecond, 5 * time.Second, time.Minute
+const (
+	SlowAnswer    = 100 * time.Millisecond
+	AskNodesEvery = 5 * time.Second
+	AvoidSlowFor  = time.Minute
+)
 
 // latency is a moving average of the time that a store takes for a get.
 type latency struct {
@@ -37,7 +41,8 @@ func (l *latency) outdated(then, now Instant) bool {
 
 // measure records the answer to a get.
 func (l *latency) measure(sentAt, now Instant) {
-	if took := now - sentAt; l.outdated(l.answeredAt, now) {
+	took := now - sentAt
+	if l.outdated(l.answeredAt, now) {
 		l.average = took
 	} else {
 		l.average += (took - l.average) / smoothing
@@ -55,7 +60,8 @@ func (l *latency) slower(than *latency, now Instant) bool {
 func quicker(now Instant, a, b *store) *store {
 	s := lessBusy(a, b)
 	if a.latency.slower(&b.latency, now) || b.latency.slower(&a.latency, now) {
-		if s = a; b.backlog() < a.backlog() {
+		s = a
+		if b.backlog() < a.backlog() {
 			s = b
 		}
 	}

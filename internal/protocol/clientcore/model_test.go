@@ -144,7 +144,8 @@ func (m *model) run(until Instant) {
 			ev.do()
 			continue
 		}
-		if m.now = at; at == until {
+		m.now = at
+		if at == until {
 			return
 		}
 		m.core.Tick(m.now)
@@ -352,7 +353,9 @@ func (m *model) split() {
 	left.Span.End = key
 	left.Epoch.Bounds++
 	r.desc = left
-	right.leader, right.term, right.last = r.leader, r.term, r.last
+	right.leader = r.leader
+	right.term = r.term
+	right.last = r.last
 	for id, s := range r.sessions {
 		c := &modelSession{floor: s.floor, first: s.first, results: map[uint64]hlc.Timestamp{}}
 		for n, ts := range s.results {

@@ -187,14 +187,20 @@ func classify(o *op, in *Op) bool {
 	o.willRead = in.WillRead
 	switch {
 	case in.Fresh != nil:
-		o.kind, o.span, o.key = kindFresh, *in.Fresh, in.Fresh.Start
+		o.kind = kindFresh
+		o.span = *in.Fresh
+		o.key = in.Fresh.Start
 		return in.Request == nil && in.Locate == nil && in.FreshKeys == nil && !o.span.Empty()
 	case len(in.FreshKeys) > 0:
-		o.kind, o.keys, o.key = kindFresh, in.FreshKeys, in.FreshKeys[0]
+		o.kind = kindFresh
+		o.keys = in.FreshKeys
+		o.key = in.FreshKeys[0]
 		o.span = keys.Span{Start: o.key, End: keys.Next(o.keys[len(o.keys)-1])}
 		return in.Request == nil && in.Locate == nil && !o.span.Empty()
 	case in.Locate != nil:
-		o.kind, o.span, o.key = kindLocate, *in.Locate, in.Locate.Start
+		o.kind = kindLocate
+		o.span = *in.Locate
+		o.key = in.Locate.Start
 		return in.Request == nil && !o.span.Empty()
 	case in.Request == nil:
 		return false
@@ -230,7 +236,9 @@ func classify(o *op, in *Op) bool {
 		o.kind, o.key = kindRead, message.RoutingKey(in.Request)
 		return len(o.key) > 0
 	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends, *locuspb.Request_Procedure:
-		o.kind, o.key, o.size = kindCommand, message.RoutingKey(in.Request), in.Request.SizeVT()
+		o.kind = kindCommand
+		o.key = message.RoutingKey(in.Request)
+		o.size = in.Request.SizeVT()
 		return len(o.key) > 0
 	case *locuspb.Request_Task:
 		o.kind, o.key = kindCommand, x.Task.GetKey()

@@ -70,7 +70,8 @@ func TestAParkedRequestHasTime(t *testing.T) {
 			b.pass(10 * time.Millisecond)
 			b.take()
 			for _, s := range b.sends {
-				if again = again || !isPing(s); isPing(s) && answers {
+				again = again || !isPing(s)
+				if isPing(s) && answers {
 					b.answer(s.Request, api.ErrPermission)
 				}
 			}

@@ -21,7 +21,10 @@ const ReleaseTime = 100 * time.Millisecond
 // attempt, and all its earlier attempts were certainly refused. Otherwise the range keeps the session's floor, by
 // which it refuses late copies.
 func (c *Core) Release(now Instant) {
-	c.now, c.idle, c.silent = now, nil, nil // nothing but the releases is sent any more
+	// nothing but the releases is sent any more
+	c.now = now
+	c.idle = nil
+	c.silent = nil
 	for _, r := range c.routes.routes {
 		var all []*session
 		for _, u := range r.sessions {

@@ -49,7 +49,8 @@ func TestReportFollowsChanges(t *testing.T) {
 	var settled [4]*topology.Descriptor
 	for range 2000 {
 		id, from := rng.IntN(len(settled)), rng.IntN(letters)
-		if settled[id] = nil; rng.IntN(3) > 0 {
+		settled[id] = nil
+		if rng.IntN(3) > 0 {
 			settled[id] = descriptor(from, from+1+rng.IntN(letters-from), 1, ids.StoreID(2+rng.IntN(2)))
 		}
 		b.Put(ids.RangeID(id), settled[id])

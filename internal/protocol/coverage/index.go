@@ -41,7 +41,8 @@ func (x *Index) Known(store ids.StoreID) []byte {
 func (x *Index) with(store ids.StoreID, r *Report) *Index {
 	reports := make(map[ids.StoreID]*Report, len(x.reports)+1)
 	maps.Copy(reports, x.reports)
-	if reports[store] = r; r == nil {
+	reports[store] = r
+	if r == nil {
 		delete(reports, store)
 	}
 	return &Index{reports: reports}
@@ -66,7 +67,8 @@ func (x *Index) build() {
 			enough[voters] = len(c.Voters)/2 + 1
 			for _, m := range c.Spans {
 				span := api.SpanFromProto(m)
-				if edges[voters] = append(edges[voters], edge{span.Start, store, true}); span.End != nil {
+				edges[voters] = append(edges[voters], edge{span.Start, store, true})
+				if span.End != nil {
 					edges[voters] = append(edges[voters], edge{span.End, store, false})
 				}
 			}
@@ -83,7 +85,8 @@ func quorumsOf(edges []edge, enough int) []*quorum {
 	slices.SortStableFunc(edges, func(a, b edge) int { return bytes.Compare(a.key, b.key) })
 	byStores, reporting := make(map[string]*quorum), make(map[ids.StoreID]bool)
 	for i, e := range edges {
-		if reporting[e.store] = true; !e.begins {
+		reporting[e.store] = true
+		if !e.begins {
 			delete(reporting, e.store)
 		}
 		span := keys.Span{Start: e.key}
@@ -135,7 +138,8 @@ next:
 			if bytes.Compare(rest.Start, c.Start) < 0 {
 				gaps = append(gaps, keys.Span{Start: rest.Start, End: c.Start})
 			}
-			if rest.Start = c.End; c.End == nil || rest.Empty() {
+			rest.Start = c.End
+			if c.End == nil || rest.Empty() {
 				continue next
 			}
 		}

@@ -48,10 +48,12 @@ func (b *Builder) Put(id ids.RangeID, d *topology.Descriptor) {
 	if b.settled == nil {
 		b.settled, b.byVoters = make(map[ids.RangeID]*topology.Descriptor), make(map[string]*outline)
 	}
-	if delete(b.settled, id); old != nil {
+	delete(b.settled, id)
+	if old != nil {
 		b.count(old, -1)
 	}
-	if b.report = nil; d != nil {
+	b.report = nil
+	if d != nil {
 		b.settled[id] = d
 		b.count(d, 1)
 	}
@@ -73,7 +75,8 @@ func (b *Builder) count(d *topology.Descriptor, by int) {
 			delete(steps, string(key))
 		}
 	}
-	if step(d.Span.Start, by); d.Span.End != nil {
+	step(d.Span.Start, by)
+	if d.Span.End != nil {
 		step(d.Span.End, -by)
 	}
 	if len(steps) == 0 {

@@ -105,7 +105,9 @@ func DecodeIn(position []byte) (f Frontier, o Origin, err error) {
 		return nil, Origin{}, ErrNewer
 	}
 	for start := r.Bytes(); r.Len() > 0; {
-		existing, done, end := r.Byte(), r.Uint64(), r.Bytes()
+		existing := r.Byte()
+		done := r.Uint64()
+		end := r.Bytes()
 		if len(end) == 0 {
 			end = nil
 		}
@@ -130,7 +132,9 @@ func (f Frontier) Coarser() (out Frontier) {
 		p := f[i]
 		if i+1 < len(f) {
 			next := f[i+1]
-			p.Span.End, p.Done, p.Existing = next.Span.End, min(p.Done, next.Done), p.Existing || next.Existing
+			p.Span.End = next.Span.End
+			p.Done = min(p.Done, next.Done)
+			p.Existing = p.Existing || next.Existing
 		}
 		out = out.Append(p)
 	}

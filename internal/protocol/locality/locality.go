@@ -81,7 +81,9 @@ func (r Rules) Where() string {
 func (r Rules) Apply(ks *locuspb.Keyspace) {
 	ks.Regions = slices.Compact(slices.Sorted(slices.Values(r.Regions)))
 	ks.Zones = slices.Compact(slices.Sorted(slices.Values(r.Zones)))
-	ks.LeaseRegion, ks.LeaseZone, ks.Strict = r.Lease.Region, r.Lease.Zone, r.Strict
+	ks.LeaseRegion = r.Lease.Region
+	ks.LeaseZone = r.Lease.Zone
+	ks.Strict = r.Strict
 }
 
 // Equal says whether two keyspaces have the same rules.

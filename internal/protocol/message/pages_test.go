@@ -10,7 +10,10 @@ import (
 
 // TestAllKeyspaces: the second page comes from a node that ignores the position, and a name has passed on meanwhile.
 func TestAllKeyspaces(t *testing.T) {
-	b, old, a, renewed := &locuspb.Keyspace{Id: 1, Name: "b"}, &locuspb.Keyspace{Id: 2, Name: "c"}, &locuspb.Keyspace{Id: 3, Name: "a"}, &locuspb.Keyspace{Id: 4, Name: "c"}
+	b := &locuspb.Keyspace{Id: 1, Name: "b"}
+	old := &locuspb.Keyspace{Id: 2, Name: "c"}
+	a := &locuspb.Keyspace{Id: 3, Name: "a"}
+	renewed := &locuspb.Keyspace{Id: 4, Name: "c"}
 	ask := func(req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 		if req.AfterId == 0 && req.Name == "" {
 			return &locuspb.ListKeyspacesResponse{Keyspaces: []*locuspb.Keyspace{b, old}, ResumeAfter: 2}, nil
@@ -30,7 +33,9 @@ func TestAllRoutes(t *testing.T) {
 	route := func(id, bounds uint64) *locuspb.Route {
 		return &locuspb.Route{Descriptor_: &locuspb.RangeDescriptor{RangeId: id, BoundsEpoch: bounds}}
 	}
-	first, before, after := route(1, 1), route(2, 1), route(2, 2)
+	first := route(1, 1)
+	before := route(2, 1)
+	after := route(2, 2)
 	all, err := AllRoutes(&locuspb.RoutesRequest{Span: &locuspb.Span{End: []byte("z")}}, func(req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
 		require.Equal(t, "z", string(req.Span.End))
 		if len(req.Span.Start) == 0 {

@@ -45,7 +45,8 @@ func (a *Analysis) describe(g *group) *locuspb.LostRange {
 		if m.Role == topology.Learner {
 			continue
 		}
-		if r.Voters++; !a.remains(g, m) {
+		r.Voters++
+		if !a.remains(g, m) {
 			r.LostVoters++
 		}
 	}

@@ -114,7 +114,9 @@ func (k *check) confirm(first, second *round) {
 			// The replica must stop serving all the same.
 			k.o.Logger.Error("the records in which replicas differ could not be saved", "range", k.id, "error", err)
 		}
-		resp.File, resp.Differing, resp.More = file, uint64(len(report.Differences)), report.Incomplete != ""
+		resp.File = file
+		resp.Differing = uint64(len(report.Differences))
+		resp.More = report.Incomplete != ""
 		k.o.Logger.Error("the replicas of a range differ", "range", k.id, "result", ResultName(resp.Result), "damaged", storesOf(second.differ),
 			"records", resp.Differing, "file", file)
 		k.tell(second, resp)

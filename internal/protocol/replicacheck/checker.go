@@ -152,7 +152,8 @@ func (c *Checker) Tick(nodes []*locuspb.NodeInfo) time.Duration {
 	c.noteNodesLocked(nodes, now)
 	running := c.mu.running
 	var next ids.RangeID
-	if c.rankLocked(page, now); !running && c.o.Period > 0 && len(c.mu.due) > 0 {
+	c.rankLocked(page, now)
+	if !running && c.o.Period > 0 && len(c.mu.due) > 0 {
 		next, c.mu.running = c.mu.due[0].id, true
 	}
 	c.mu.Unlock()
@@ -208,7 +209,8 @@ func (c *Checker) noteRangesLocked(ranges []Range, after, upTo ids.RangeID, now 
 // countLocked adds a page to the State of its round, and moves the cursor behind it.
 func (c *Checker) countLocked(page []*rangeState, after, upTo ids.RangeID, now time.Duration) {
 	count(c.mu.counting, page, now)
-	if c.mu.cursor, c.mu.paged = upTo, after != 0 || upTo != 0; upTo == 0 {
+	c.mu.cursor, c.mu.paged = upTo, after != 0 || upTo != 0
+	if upTo == 0 {
 		c.mu.counted, c.mu.counting = c.mu.counting, &locuspb.Checks{}
 	}
 }
@@ -347,7 +349,9 @@ func (c *Checker) ended(id ids.RangeID, began time.Duration, resp *locuspb.Check
 	}
 	st := c.rangeLocked(id, now)
 	if resp.Result != locuspb.CheckResult_CHECK_RESULT_UNCHECKED {
-		st.result, st.since, st.damaged = resp.Result, began, damagedOf(resp)
+		st.result = resp.Result
+		st.since = began
+		st.damaged = damagedOf(resp)
 	}
 	// A damaged replica that has not confirmed its mark may still serve.
 	unmarked := slices.ContainsFunc(resp.Replicas, func(r *locuspb.CheckedReplica) bool { return r.Damaged && r.Failure != "" })
@@ -370,7 +374,9 @@ func (c *Checker) Told(req *locuspb.DigestRangeRequest) {
 	defer c.mu.Unlock()
 	now := c.o.Now()
 	st := c.rangeLocked(ids.RangeID(req.RangeId), now)
-	st.result, st.since, st.damaged = req.Result, now, req.Damaged
+	st.result = req.Result
+	st.since = now
+	st.damaged = req.Damaged
 	st.failures, st.retryAt = 0, 0
 	if req.Result != locuspb.CheckResult_CHECK_RESULT_EQUAL {
 		// If the lease comes here, the range is checked once more: this node does not know that the marks were set.

@@ -275,7 +275,9 @@ func TestTheRecordsThatDifferAreSaved(t *testing.T) {
 	bad := f.data(1)
 	delete(bad, "a")
 	delete(bad, "k0700")
-	bad["k1234"], bad["k20500"], bad["z"] = "wrong", "added", "added"
+	bad["k1234"] = "wrong"
+	bad["k20500"] = "added"
+	bad["z"] = "added"
 	f.before = func(_ ids.StoreID, req *locuspb.DigestRangeRequest) error {
 		require.True(t, req.Kind != locuspb.DigestRangeRequest_VERDICT || len(f.reports) == 1)
 		return nil

@@ -67,7 +67,9 @@ func locate(o *Options, r *round, done func(*Report)) {
 		for _, member := range group {
 			v.Stores = append(v.Stores, member.Store)
 		}
-		l.report.Versions, l.from, parts = append(l.report.Versions, v), append(l.from, a.Replica), append(parts, a.resp.Parts)
+		l.report.Versions = append(l.report.Versions, v)
+		l.from = append(l.from, a.Replica)
+		parts = append(parts, a.resp.Parts)
 	}
 	l.spans = differingSpans(parts)
 	l.next()

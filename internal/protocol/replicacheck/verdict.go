@@ -45,7 +45,8 @@ func judge(answers []answer) verdict {
 		if a.resp.Damaged {
 			continue // together with a copy of itself it would outvote the last good replica
 		}
-		if votes[a.resp.Sum]++; votes[a.resp.Sum] > votes[leading] {
+		votes[a.resp.Sum]++
+		if votes[a.resp.Sum] > votes[leading] {
 			leading = a.resp.Sum
 		}
 	}

@@ -28,7 +28,8 @@ func TestAgainstAllSpans(t *testing.T) {
 	var x Index[ids.RangeID]
 	all := make(map[ids.RangeID]keys.Span)
 	for range 5000 {
-		if id := ids.RangeID(rng.IntN(60)); rng.IntN(3) == 0 {
+		id := ids.RangeID(rng.IntN(60))
+		if rng.IntN(3) == 0 {
 			x.Delete(id)
 			delete(all, id)
 		} else {

@@ -71,7 +71,8 @@ func (b *Builder) add(list []record) {
 		e.extractJSON(list[n].value)
 		for _, i := range e.json {
 			v, d := &e.values[i], &b.drafts[i]
-			if d.kinds[first+n], d.words[first+n] = v.Kind, v.Word; v.Kind.HasText() {
+			d.kinds[first+n], d.words[first+n] = v.Kind, v.Word
+			if v.Kind.HasText() {
 				d.words[first+n] = int64(d.code(v.Text))
 			} else if v.Rounded {
 				d.rounded = true
@@ -133,7 +134,9 @@ func (b *Builder) Reset() {
 	b.n = 0
 	for i := range b.drafts {
 		d := &b.drafts[i]
-		d.kinds, d.words, d.rounded = d.kinds[:0], d.words[:0], false
+		d.kinds = d.kinds[:0]
+		d.words = d.words[:0]
+		d.rounded = false
 		d.texts, d.offsets = d.texts[:0], append(d.offsets[:0], 0)
 		clear(d.slots)
 	}

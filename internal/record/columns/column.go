@@ -136,7 +136,9 @@ func (c *Column) boundIntegers(words []int64) {
 			lo, hi = min(lo, w), max(hi, w)
 		}
 	}
-	c.least, c.greatest, c.bounded = Value{Kind: Int, Word: lo}, Value{Kind: Int, Word: hi}, true
+	c.least = Value{Kind: Int, Word: lo}
+	c.greatest = Value{Kind: Int, Word: hi}
+	c.bounded = true
 }
 
 func (c *Column) boundFloats(words []int64) {
@@ -165,5 +167,7 @@ func (c *Column) boundStrings() {
 			lo = text
 		}
 	}
-	c.least, c.greatest, c.bounded = Value{Kind: String, Text: lo}, Value{Kind: String, Text: hi}, true
+	c.least = Value{Kind: String, Text: lo}
+	c.greatest = Value{Kind: String, Text: hi}
+	c.bounded = true
 }

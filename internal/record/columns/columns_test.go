@@ -53,7 +53,8 @@ func decode(raw json.RawMessage, path []string) Value {
 				name, _ = d.Token()
 			}
 			var inner json.RawMessage
-			if _ = d.Decode(&inner); name == path[0] {
+			_ = d.Decode(&inner)
+			if name == path[0] {
 				return decode(inner, path[1:])
 			}
 		}
@@ -142,7 +143,9 @@ func FuzzExtractor(f *testing.F) {
 // finished column does not change when its batch or its builder is used again.
 func TestColumnsKeepTheirValues(t *testing.T) {
 	fields := []Field{Path("n"), Path("s"), Path("any"), WholeKey(), KeyPart(1, '/'), WholeValue()}
-	r, b, e := rand.New(rand.NewPCG(1, 2)), NewBuilder(fields), NewExtractor(fields)
+	r := rand.New(rand.NewPCG(1, 2))
+	b := NewBuilder(fields)
+	e := NewExtractor(fields)
 	for _, span := range []int64{1, 256, 257, 1 << 16, 1<<16 + 1, 1 << 32, 1<<32 + 1, math.MaxInt64} {
 		var batch []byte
 		for i := range 3000 {
@@ -182,7 +185,8 @@ func TestBounds(t *testing.T) {
 			b.AddRecord(nil, []byte(`{"a":`+v+`}`))
 		}
 		least, greatest, ok := b.Finish()[0].Bounds()
-		if require.Equal(t, want != nil, ok, values); ok {
+		require.Equal(t, want != nil, ok, values)
+		if ok {
 			require.Equal(t, want, []Value{least, greatest}, values)
 		}
 	}

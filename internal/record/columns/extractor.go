@@ -130,7 +130,8 @@ func (f foldedField) find(object []byte) Value {
 			if begin >= len(object) {
 				break
 			}
-			if at = skipValue(object, begin); strings.EqualFold(stringOf(member), name) {
+			at = skipValue(object, begin)
+			if strings.EqualFold(stringOf(member), name) {
 				found, exact = object[begin:at], string(member) == name
 			}
 		}

@@ -148,7 +148,8 @@ func skipNested(b []byte, at int) int {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return at + 1
 			}
 		}
@@ -168,7 +169,11 @@ const (
 // skipString returns the position after the string at b[at]. It examines short strings eight bytes at a time, which
 // takes less than a call of bytes.IndexByte.
 func skipString(b []byte, at int) (int, stringForm) {
-	const ones, highs, short = 0x0101010101010101, 0x8080808080808080, 32
+	const (
+		ones  = 0x0101010101010101
+		highs = 0x8080808080808080
+		short = 32
+	)
 	at++
 	for limit := min(at+short, len(b)-7); at < limit; at += 8 {
 		w := binary.LittleEndian.Uint64(b[at:])
@@ -228,7 +233,8 @@ func unescape(b []byte) []byte {
 		if !ok {
 			return out
 		}
-		if b = rest; utf16.IsSurrogate(r) {
+		b = rest
+		if utf16.IsSurrogate(r) {
 			if low, rest, ok := cutCodeUnit(b); ok && utf16.DecodeRune(r, low) != utf8.RuneError {
 				r, b = utf16.DecodeRune(r, low), rest
 			}

@@ -40,7 +40,8 @@ func narrowWords(list []int64) words {
 func (w *words) size() int { return cap(w.w8) + 2*cap(w.w16) + 4*cap(w.w32) + 8*cap(w.w64) }
 
 func (w *words) read(dst []int64, from int) {
-	switch from += w.skip; {
+	from += w.skip
+	switch {
 	case w.w8 != nil:
 		widen(dst, w.w8[from:], w.base)
 	case w.w16 != nil:

@@ -39,7 +39,8 @@ type Frontier struct {
 func (f *Frontier) Encode() []byte {
 	out := append(make([]byte, 0, 16+len(f.Next)), frontierFormat)
 	if f.Done != 0 {
-		if out[0] = timedFormat; f.Backlog {
+		out[0] = timedFormat
+		if f.Backlog {
 			out[0] = backlogFormat
 		}
 		out = binary.AppendUvarint(binary.BigEndian.AppendUint64(out, uint64(f.Done)), f.Late)
@@ -73,7 +74,9 @@ func DecodeFrontier(data []byte) (Frontier, error) {
 	} else if done != 0 {
 		d.Fail()
 	}
-	f.Visited, f.Changed, f.Failed = d.Uvarint(), d.Uvarint(), d.Uvarint()
+	f.Visited = d.Uvarint()
+	f.Changed = d.Uvarint()
+	f.Failed = d.Uvarint()
 	return f, end(&d, "frontier of a job")
 }
 

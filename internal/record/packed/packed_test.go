@@ -161,7 +161,11 @@ func TestReaderDoesNotAllocate(t *testing.T) {
 	for _, b := range [][]byte{good, bad} {
 		require.Zero(t, testing.AllocsPerRun(10, func() {
 			for r := NewReader(b); r.Next(); {
-				_, _, _, _, _ = r.Key(), r.Value(), r.Timestamp(), r.Expires(), r.Record()
+				_ = r.Key()
+				_ = r.Value()
+				_ = r.Timestamp()
+				_ = r.Expires()
+				_ = r.Record()
 			}
 			_ = Len(b)
 		}))

@@ -102,5 +102,8 @@ func (r *Reader) fail(damage string) bool {
 
 func (r *Reader) clear() {
 	r.start = r.next
-	r.key, r.value, r.ts, r.expires = nil, nil, 0, 0
+	r.key = nil
+	r.value = nil
+	r.ts = 0
+	r.expires = 0
 }

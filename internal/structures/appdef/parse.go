@@ -66,14 +66,16 @@ func within(kind, name string, err error) error {
 
 // check returns the first fault of the definition, and completes its functions.
 func (a *App) check() (err error) {
-	validName, seen := regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,63}$`), make(map[[2]string]bool)
+	validName := regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,63}$`)
+	seen := make(map[[2]string]bool)
 	declare := func(kind, name string, fault error) {
 		if !validName.MatchString(name) {
 			fault = errors.New("name: it must have 1 to 64 letters, digits, '-', '_' or '.', and begin with a letter or digit")
 		} else if seen[[2]string{kind, name}] {
 			fault = errors.New("name: it is declared twice")
 		}
-		seen[[2]string{kind, name}], err = true, cmp.Or(err, within(kind, name, fault))
+		seen[[2]string{kind, name}] = true
+		err = cmp.Or(err, within(kind, name, fault))
 	}
 	for _, t := range a.Tables {
 		declare("table", t.Name, t.check())

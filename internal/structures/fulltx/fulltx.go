@@ -65,7 +65,8 @@ func (a *Access) Each(f func(*Access) error) (err error) {
 	for i, k := range whole.Keys {
 		*a = Access{Kind: whole.Kind, Reserve: whole.Reserve, Keyspace: k.Keyspace, Key: k.Key}
 		if i < len(whole.Values) {
-			a.Value, a.Found = whole.Values[i], whole.Values[i] != nil
+			a.Value = whole.Values[i]
+			a.Found = whole.Values[i] != nil
 		}
 		if err = f(a); err != nil {
 			break

@@ -110,7 +110,8 @@ func (q *Queue) Apply(r Request, now hlc.Timestamp) Reply {
 	}
 	reply := Reply{Found: i >= 0}
 	if reply.Found {
-		switch e := &q.Entries[i]; r.Op {
+		e := &q.Entries[i]
+		switch r.Op {
 		case Join, Try, Renew:
 			e.Expires = max(e.Expires, now.Add(r.TTL))
 		case Proclaim:

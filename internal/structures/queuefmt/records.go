@@ -26,7 +26,11 @@ type State struct {
 }
 
 // A queue's mode, which follows its State, says whether it delivers jobs.
-const Active, Paused, Dropped = "", "paused", "dropped"
+const (
+	Active  = ""
+	Paused  = "paused"
+	Dropped = "dropped"
+)
 
 // Incoming is a job that a transaction has enqueued. Its delay begins at the timestamp of the record.
 type Incoming struct {

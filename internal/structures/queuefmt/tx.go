@@ -158,7 +158,8 @@ var latest struct {
 func NewJob(now time.Time, delay time.Duration) Incoming {
 	latest.Lock()
 	defer latest.Unlock()
-	if latest.repeats++; latest.nanos != now.UnixNano() {
+	latest.repeats++
+	if latest.nanos != now.UnixNano() {
 		latest.nanos, latest.repeats = now.UnixNano(), 0
 	}
 	job := Incoming{Delay: Millis(delay)}

@@ -47,7 +47,8 @@ func (l *lifetime) parse() error {
 		return nil
 	}
 	n, ok := ParseInt(l.text)
-	if l.n = n; !ok {
+	l.n = n
+	if !ok {
 		return errNumber
 	}
 	return nil

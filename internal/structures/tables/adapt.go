@@ -89,9 +89,11 @@ func (f Field) textOf(raw []byte) (text string, ok bool) {
 			}
 		case "$binary":
 			b, _ := unmarshal[struct{ Base64, SubType string }](inner)
-			text, ok = b.Base64, b.SubType != "" && f.Type == "bytes"
+			text = b.Base64
+			ok = b.SubType != "" && f.Type == "bytes"
 			if id, _ := base64.StdEncoding.DecodeString(text); !ok && b.SubType == "04" && len(id) == len(tuple.UUID{}) {
-				text, ok = tuple.UUID(id).String(), true
+				text = tuple.UUID(id).String()
+				ok = true
 			}
 		}
 	}

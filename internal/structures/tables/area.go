@@ -83,7 +83,8 @@ func (t *Table) entries(local bool) area {
 
 // within returns the part of an area whose mark goes on with elements.
 func (a area) within(elements ...any) area {
-	if a.mark = slices.Concat(a.mark, tuple.MustPack(elements...)); !a.local {
+	a.mark = slices.Concat(a.mark, tuple.MustPack(elements...))
+	if !a.local {
 		a.first = a.mark
 	}
 	return a

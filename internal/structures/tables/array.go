@@ -60,7 +60,8 @@ func (f Field) elements(object []byte, sparse bool) (packed [][]byte, _ error) {
 
 // indexValues returns the packed values of each entry that a row has in an index, in ascending order.
 func (t *Table) indexValues(r *Row, x *Index) ([][]byte, error) {
-	array, scalars := x.ArrayField(), x.Fields
+	array := x.ArrayField()
+	scalars := x.Fields
 	if array >= 0 {
 		scalars = slices.Concat(x.Fields[:array], x.Fields[array+1:])
 	}
@@ -85,9 +86,11 @@ func (p plan) metEarlier(row *Row, entry []byte) bool {
 	array := p.by.ArrayField()
 	before, rest, _ := tuple.Cut(p.area().logical(entry), array)
 	_, after, _ := tuple.Cut(rest, 1)
-	start, end := p.whole.Start, entry
+	start := p.whole.Start
+	end := entry
 	if p.whole.Reverse {
-		start, end = slices.Concat(entry, []byte{0}), p.whole.End
+		start = slices.Concat(entry, []byte{0})
+		end = p.whole.End
 	}
 	elements, _ := p.by.Fields[array].elements(row.JSON, p.by.Sparse)
 	return slices.ContainsFunc(elements, func(element []byte) bool {

@@ -176,7 +176,8 @@ func (s scope) indexPage(tx txn.Tx, x *index, page *backfillPage) (err error) {
 			return &RecordError{s.name, record.Key, err}
 		}
 		for _, key := range keys {
-			entries, size = append(entries, entry{key, r}), size+len(key)
+			entries = append(entries, entry{key, r})
+			size = size + len(key)
 		}
 		if x.Unique {
 			prefixes = x.appendPrefixes(prefixes, r, keys)

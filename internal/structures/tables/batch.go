@@ -53,12 +53,15 @@ type Pace struct{ limit atomic.Int64 }
 func (p *Pace) Run(ctx context.Context, run Runner, f func(Batch) (int, error)) (n int, err error) {
 	for size := cmp.Or(int(p.limit.Load()), firstBatch); ; {
 		var bulk BulkTx
-		limit, runs, begun := size, 0, time.Now()
+		limit := size
+		runs := 0
+		begun := time.Now()
 		err = run.Transact(ctx, func(tx txn.Tx) (err error) {
 			if bulk, _ = tx.(BulkTx); bulk == nil { // a wrapper hides it, so the batch must be within all limits
 				limit = min(limit, stepKeys)
 			}
-			if runs++; runs > 2 { // the second run reserves the key of the conflict, which is enough for one busy record
+			runs++
+			if runs > 2 { // the second run reserves the key of the conflict, which is enough for one busy record
 				limit = max(limit/4, 1)
 			}
 			n, err = f(Batch{tx, limit, runs > 1})

@@ -188,11 +188,13 @@ func (c *checker) passEntries(tx txn.Reader, a area, start []byte, limit int) (n
 				c.noteEntry(x, r, e.Key)
 				continue
 			}
-			if p.Index = x.Name; records[i].Value != nil {
+			p.Index = x.Name
+			if records[i].Value != nil {
 				p.Kind = StaleEntry
 			}
 		}
-		if c.found = append(c.found, p); c.repair != nil {
+		c.found = append(c.found, p)
+		if c.repair != nil {
 			if err := remove(c.repair, a.keyspace, e.Key); err != nil {
 				return nil, err
 			}
@@ -415,7 +417,8 @@ func (c *checker) relocate(r *Row, at []byte) error {
 // evict reports a record that cannot stay in the table and, in a repair, moves it to the quarantine.
 func (c *checker) evict(p Problem, value []byte) error {
 	p.Quarantined = c.repair != nil
-	if c.found = append(c.found, p); c.repair == nil {
+	c.found = append(c.found, p)
+	if c.repair == nil {
 		return nil
 	}
 	return c.quarantine(c.repair, txn.Record{Key: p.Key, Value: value})

@@ -33,7 +33,8 @@ func (p *plan) skip(r txn.Reader, n int) (skipped int, _ error) {
 	counting.span.KeysOnly = p.Protected && (p.by == nil || !p.expiring() && !p.repeats)
 	var last []byte
 	err := counting.walk(r, min(n, skipBatch), func(position []byte, row *Row) bool {
-		if last = position; row != nil {
+		last = position
+		if row != nil {
 			skipped++
 		}
 		return skipped < n

@@ -145,7 +145,9 @@ func (t *Table) parseAnew(raw []byte) *definition {
 		if !ok {
 			return nil
 		}
-		described.Name, described.State, described.Local = s.Name, s.State, t.isLocal(key.Fields, &described)
+		described.Name = s.Name
+		described.State = s.State
+		described.Local = t.isLocal(key.Fields, &described)
 		spread := t.entries(described.Local).within(s.ID)
 		x := &index{described, s.ID, spread, spread}
 		if d.Colocated {
@@ -219,7 +221,8 @@ func (t *Table) load(r txn.Reader) (*definition, error) { return t.existing(t.lo
 
 // existing passes on a result of loadAny, unless the table is missing or being dropped.
 func (t *Table) existing(d *definition, err error) (*definition, error) {
-	switch keyspace, _ := t.definitionKey(); {
+	keyspace, _ := t.definitionKey()
+	switch {
 	case err != nil:
 		return nil, err
 	case d == nil:
@@ -232,7 +235,8 @@ func (t *Table) existing(d *definition, err error) (*definition, error) {
 
 func (t *Table) store(tx txn.Tx, s *stored) error {
 	before := s.Format
-	if s.Format = firstFormat; s.Colocated || s.Moving || len(s.Required)+len(s.Unchecked) > 0 {
+	s.Format = firstFormat
+	if s.Colocated || s.Moving || len(s.Required)+len(s.Unchecked) > 0 {
 		s.Format = appsFormat
 	}
 	raw, err := json.Marshal(s)
@@ -353,7 +357,8 @@ func (t *Table) Alter(ctx context.Context, run Runner, change func(*Spec)) error
 			return err
 		}
 		s, next := d.spec, d.edit()
-		if change(&s); s.TTL == "" && d.TTL != "" {
+		change(&s)
+		if s.TTL == "" && d.TTL != "" {
 			s.TTL = PerRecord
 		}
 		if err := t.Validate(s); err != nil || s.TTL == d.TTL && s.Protected == d.Protected {

@@ -27,10 +27,12 @@ func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error
 			return nil, err
 		}
 		for _, at := range found {
-			positions, owners = append(positions, at), append(owners, i)
+			positions = append(positions, at)
+			owners = append(owners, i)
 		}
 	}
-	rows, size := make([]*Row, len(keys)), 0
+	rows := make([]*Row, len(keys))
+	size := 0
 	for batch := range slices.Chunk(positions, t.recordBatch()) {
 		records, err := p.recordsAt(r, batch)
 		if err != nil {

@@ -80,14 +80,18 @@ func (s scope) beginMove(tx txn.Tx) error {
 
 // moveBatch moves the highest n records. If none is left, it switches to the new indexes.
 func (s scope) moveBatch(b Batch) (n int, err error) {
-	from, next := s.reserved(s.member), s.edit()
+	from := s.reserved(s.member)
+	next := s.edit()
 	span := from.rest(nil, b.Limit)
-	if span.Reverse = true; s.Boundary != nil {
+	span.Reverse = true
+	if s.Boundary != nil {
 		span.End = from.place(s.Boundary)
 	}
 	var page backfillPage
-	if err = page.scan(b.Tx, from, span); len(page.records) == 0 {
-		next.Colocated, next.Boundary = false, nil
+	err = page.scan(b.Tx, from, span)
+	if len(page.records) == 0 {
+		next.Colocated = false
+		next.Boundary = nil
 	}
 	if err == nil && s.expiring() { // a scan does not return the expiries
 		err = page.get(b.Tx, s.keyspace)
@@ -105,7 +109,8 @@ func (s scope) moveBatch(b Batch) (n int, err error) {
 // moveRecord also moves a bad record, which gets no entries.
 func (s scope) moveRecord(tx txn.Tx, record txn.Record, key []byte) error {
 	expires, err := s.expiryOf(tx, record.Key)
-	expiry, row := txn.Write{Expires: expires}, s.rowAt(record.Key, record.Value)
+	expiry := txn.Write{Expires: expires}
+	row := s.rowAt(record.Key, record.Value)
 	writes := []txn.Write{{Keyspace: s.keyspace, Key: record.Key, Delete: true}, put(expiry, s.keyspace, s.spread().place(key), record.Value)}
 	for x, entry := range s.eachEntry(row, s.live) {
 		writes = append(writes, put(expiry, x.spread.keyspace, x.spread.place(x.entries.logical(entry)), []byte{}))

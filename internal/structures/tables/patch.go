@@ -28,7 +28,8 @@ func (t *Table) Patch(tx txn.Tx, key []any, patch *Row) (*Row, error) {
 // merge objects, and stores null. It matches names as Patch does.
 func (t *Table) ReplaceFields(tx txn.Tx, key []any, fields *Row) (*Row, error) {
 	return t.Update(tx, key, func(old *Row) (*Row, error) {
-		changes, members := object{}, object{}
+		changes := object{}
+		members := object{}
 		changes.read(fields.JSON)
 		members.read(old.JSON)
 		for name, value := range changes {
@@ -51,7 +52,8 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 	if len(path) == maxPatchDepth {
 		return nil, fmt.Errorf(`the field "set" has more than %d levels of objects`, maxPatchDepth)
 	}
-	changes, members := object{}, object{}
+	changes := object{}
+	members := object{}
 	changes.read(patch)
 	members.read(target) // the patch replaces what is not an object
 	for name, change := range changes {
@@ -60,7 +62,8 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 		if err != nil {
 			return nil, err
 		}
-		if members[name] = merged; string(change) == "null" {
+		members[name] = merged
+		if string(change) == "null" {
 			delete(members, name)
 		}
 	}

@@ -153,7 +153,8 @@ func (p *plan) narrow(q Query) error {
 		}
 	}
 	a, cursors := p.area(), p.cursorArea()
-	if p.equal = equal; lower || upper {
+	p.equal = equal
+	if lower || upper {
 		p.bounded = p.order().Fields[len(q.Equal)]
 		p.zeros = slices.Concat(equal, tuple.MustPack(p.bounded.Zero()))
 	}

@@ -101,7 +101,8 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 	}
 	p.began = undolog.Of(r).Begin(q.Cursor)
 	var last []byte
-	count, size := 0, 0
+	count := 0
+	size := 0
 	err = p.walk(r, q.Limit+1, func(position []byte, row *Row) bool {
 		if !counts(row) {
 			return true
@@ -110,8 +111,11 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, p.cursorArea().place(p.area().logical(last)))))
 			return false
 		}
-		if count, last = count+1, position; row != nil {
-			rows, size = append(rows, row), size+len(row.JSON)
+		count = count + 1
+		last = position
+		if row != nil {
+			rows = append(rows, row)
+			size = size + len(row.JSON)
 		}
 		return true
 	})
@@ -129,12 +133,15 @@ func (t *Table) Scan(r txn.Reader, q Query) iter.Seq2[*Row, error] {
 		if err == nil {
 			p.began = undolog.Of(r).Begin(q.Cursor)
 			_, writable := r.(txn.Tx)
-			n, seen := 0, make(map[string]bool) // a transaction's limit on reads bounds seen
+			// a transaction's limit on reads bounds seen
+			n := 0
+			seen := make(map[string]bool)
 			err = p.walk(r, min(cmp.Or(q.Limit, defaultPageSize), MaxPageSize), func(_ []byte, row *Row) bool {
 				if row == nil || seen[string(row.key)] {
 					return true
 				}
-				if n++; writable {
+				n++
+				if writable {
 					seen[string(row.key)] = true
 				}
 				return yield(row, nil) && n != q.Limit
@@ -205,7 +212,8 @@ func (t *Table) fetch(r txn.Reader, records []txn.Record) error {
 	}
 	for i := range records {
 		if records[i].Key != nil {
-			records[i].Value, values = values[0], values[1:]
+			records[i].Value = values[0]
+			values = values[1:]
 		}
 	}
 	return nil

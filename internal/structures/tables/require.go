@@ -46,7 +46,8 @@ func (t *Table) Require(ctx context.Context, run Runner, fields []string) error 
 			return t.Errorf(ErrMismatch, "its definition has changed during the check of the required fields; try again")
 		}
 		next := d.edit()
-		if next.Unchecked = nil; lacking == nil {
+		next.Unchecked = nil
+		if lacking == nil {
 			next.Required = without(fields, nil)
 		}
 		return t.store(tx, next)

@@ -114,7 +114,9 @@ func (f *Field) UnmarshalText(text []byte) error {
 		*f = Field{Name: string(text)}
 		return nil
 	}
-	f.Name, f.Type, f.Missing = string(text[:colon]), string(text[colon+1:]), Zero
+	f.Name = string(text[:colon])
+	f.Type = string(text[colon+1:])
+	f.Missing = Zero
 	for ; f.Missing < NullByParent && strings.HasSuffix(f.Type, "?"); f.Missing++ {
 		f.Type = f.Type[:len(f.Type)-1]
 	}

@@ -41,8 +41,11 @@ func lookup(object []byte, name string) (f found, _ error) {
 		exact := false
 		for member, v := range rawjson.Members(f.raw) {
 			if same := string(member) == part; same || bytes.EqualFold(member, []byte(part)) {
-				if f.ambiguous = f.ambiguous || value != nil; same || !exact {
-					written, value, exact = member, v, same
+				f.ambiguous = f.ambiguous || value != nil
+				if same || !exact {
+					written = member
+					value = v
+					exact = same
 				}
 			}
 		}

@@ -14,7 +14,8 @@ var unread = new(Row)
 // walk calls visit with each key in the span of a plan and its record, until visit returns false. The row is nil if the
 // query does not select it, or if the key is an index entry that disagrees with its record.
 func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row) bool) error {
-	if p.span.Limit = batch; !p.span.KeysOnly {
+	p.span.Limit = batch
+	if !p.span.KeysOnly {
 		p.span.Limit = min(batch, p.recordBatch())
 	}
 	for more := true; more; {
@@ -67,7 +68,8 @@ func (p plan) amongZeros(position []byte) bool {
 
 // page is area.page for the span of the plan, without the writes that the transaction has made since the scan began.
 func (p plan) page(r txn.Reader) (found []txn.Record, rest txn.Span, more bool, err error) {
-	a, read := p.area(), p.span
+	a := p.area()
+	read := p.span
 	if found, rest, more, err = a.page(r, read); err != nil {
 		return nil, rest, false, err
 	}

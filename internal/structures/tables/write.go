@@ -280,7 +280,9 @@ func (s scope) checkRival(tx txn.Reader, x *index, r *Row, entry []byte) error {
 }
 
 func put(expiry txn.Write, keyspace string, key, value []byte) txn.Write {
-	expiry.Keyspace, expiry.Key, expiry.Value = keyspace, key, value
+	expiry.Keyspace = keyspace
+	expiry.Key = key
+	expiry.Value = value
 	return expiry
 }
 

@@ -55,18 +55,24 @@ func (o *Op) setArgument(name, value []byte) (ok bool) {
 	case string(name) == "queue":
 		o.Queue = string(text)
 	case string(name) == "record":
-		o.Record, ok = value, true
+		o.Record = value
+		ok = true
 	case string(name) == "set":
-		o.Set, ok = value, true
+		o.Set = value
+		ok = true
 	case string(name) == "payload":
-		o.Payload, ok = value, true
+		o.Payload = value
+		ok = true
 	case string(name) == "key" && isArray:
-		o.Key, ok = rawjson.Elements(value), true
+		o.Key = rawjson.Elements(value)
+		ok = true
 	case string(name) == "equal" && isArray:
-		o.Equal, ok = rawjson.Elements(value), true
+		o.Equal = rawjson.Elements(value)
+		ok = true
 	case string(name) == "limit":
 		n, err := strconv.Atoi(string(value))
-		o.Limit, ok = n, err == nil
+		o.Limit = n
+		ok = err == nil
 	default:
 		return false
 	}

@@ -79,7 +79,9 @@ func Refuse(err error) error {
 	}
 	if duplicate, ok := errors.AsType[*tables.DuplicateError](err); ok {
 		r.Code, r.Index = CodeDuplicate, duplicate.Index
-		r.Values, r.Key, r.Existing = duplicate.Values.String(), duplicate.Key.String(), duplicate.Existing.String()
+		r.Values = duplicate.Values.String()
+		r.Key = duplicate.Key.String()
+		r.Existing = duplicate.Existing.String()
 	}
 	switch {
 	case errors.As(err, new(*tables.RecordError)):

@@ -99,7 +99,8 @@ func getMany(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	rows, err := t.GetMany(tx, o.Index, lists.Map(o.Keys, values))
 	records := make([]json.RawMessage, len(rows))
 	for i, row := range rows {
-		if records[i] = json.RawMessage("null"); row != nil {
+		records[i] = json.RawMessage("null")
+		if row != nil {
 			records[i] = row.JSON
 		}
 	}

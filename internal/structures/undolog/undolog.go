@@ -65,7 +65,8 @@ func (l *Log) Begin(cursor string) Mark {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.positions == nil {
-		l.positions, l.cursors = make(map[key][]int), make(map[string]int)
+		l.positions = make(map[key][]int)
+		l.cursors = make(map[string]int)
 	}
 	if position, ok := l.cursors[cursor]; ok {
 		return Mark{l, position}

@@ -21,7 +21,9 @@ const callsApp = `{"tables": [{"name": "orders", "key": ["a:string"], "partition
 // TestCallsFindTheirHomes: each way to call keeps working while the app is replaced by one with other homes.
 func TestCallsFindTheirHomes(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
-		db, ctx, fn := c.User(t, "web", client.AppGrant("admin", "shop")), t.Context(), client.NewFunc[json.RawMessage, json.RawMessage]
+		db := c.User(t, "web", client.AppGrant("admin", "shop"))
+		ctx := t.Context()
+		fn := client.NewFunc[json.RawMessage, json.RawMessage]
 		shop := db.App("shop")
 		for _, round := range [][2]string{{"a", `"a":"x"`}, {"b", `"a":"y","b":"x"`}, {"c.d", `"c":{"d":"x"}`}} {
 			deploy(t, c.DB, "shop", strings.ReplaceAll(callsApp, "FIELD", round[0]))

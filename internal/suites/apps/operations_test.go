@@ -100,7 +100,9 @@ var venueFunctions = locustest.Functions(
 
 func TestQueriesAndRunsReadOnlyTheirTable(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
-		ctx, db, ks := t.Context(), c.DB, fillVenue(t, c.DB)
+		ctx := t.Context()
+		db := c.DB
+		ks := fillVenue(t, c.DB)
 		for _, at := range []any{"b", "c", "d", 3} {
 			_, err := ks.Split(ctx, tuple.MustPack(at))
 			require.NoError(t, err)
@@ -188,7 +190,9 @@ func TestQueriesAndRunsReadOnlyTheirTable(t *testing.T) {
 
 func TestRewindOfAnApp(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
-		ctx, db, ks := t.Context(), c.DB, fillVenue(t, c.DB)
+		ctx := t.Context()
+		db := c.DB
+		ks := fillVenue(t, c.DB)
 		at, err := ks.Fresh(ctx, ks.All())
 		require.NoError(t, err)
 		deployVenue(t, db, venueApp, "second")
@@ -225,7 +229,9 @@ func TestRewindOfAnApp(t *testing.T) {
 
 func TestRestoreOfAnApp(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
-		ctx, db, ks := t.Context(), c.DB, fillVenue(t, c.DB)
+		ctx := t.Context()
+		db := c.DB
+		ks := fillVenue(t, c.DB)
 		venueDo(t, db, "venue", `{"op":"call.later","function":":do","delay":"60000ms","argument":{"ops":[`+venueSeat(6)+`]}}`)
 		repo, err := backup.Open(filepath.Join(t.TempDir(), "backups"), backup.Options{})
 		require.NoError(t, err)
@@ -287,7 +293,9 @@ func TestRestoreOfAnApp(t *testing.T) {
 
 func TestAWholeAppIsRewoundOnlyWithoutTriggers(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
-		ctx, db, ks := t.Context(), c.DB, fillVenue(t, c.DB)
+		ctx := t.Context()
+		db := c.DB
+		ks := fillVenue(t, c.DB)
 		at, err := ks.Fresh(ctx, ks.All())
 		require.NoError(t, err)
 		venueDo(t, db, "venue", venueSeat(6))
@@ -316,7 +324,10 @@ func TestAWholeAppIsRewoundOnlyWithoutTriggers(t *testing.T) {
 
 func TestATeamBacksUpItsApp(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
-		ctx, db, ks, only := t.Context(), c.DB, fillVenue(t, c.DB), []string{"venue"}
+		ctx := t.Context()
+		db := c.DB
+		ks := fillVenue(t, c.DB)
+		only := []string{"venue"}
 		deployVenue(t, db, strings.Replace(venueApp, `{"name": "do"}`, `{"name": "do"}, {"name": "buy", "partition": "tenant"}`, 1), "first")
 		_, err := ks.Split(ctx, tuple.MustPack("a"))
 		require.NoError(t, err)

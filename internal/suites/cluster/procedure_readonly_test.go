@@ -23,7 +23,8 @@ func TestT27AReadOnlyProcedureReservesInItsFirstRun(t *testing.T) {
 		defer resume()
 		db := startNode(t, udf.Procedure("p", func(_ context.Context, tx txn.Tx, _ any) (string, error) {
 			values, err := tx.GetMany(txn.Key{Keyspace: "default", Key: []byte("a")}, txn.Key{Keyspace: "default", Key: []byte("b")})
-			if hasRead(); err != nil {
+			hasRead()
+			if err != nil {
 				return "", err
 			}
 			<-resumed.Done()

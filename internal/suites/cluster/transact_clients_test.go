@@ -54,7 +54,11 @@ func TestGuestOnKeysOfTwoRanges(t *testing.T) {
 func TestTransfersKeepTheSum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const accounts, tellers, transfers = 9, 6, 15
+		const (
+			accounts  = 9
+			tellers   = 6
+			transfers = 15
+		)
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		db := locustest.New(t, locustest.Nodes(3)).DB

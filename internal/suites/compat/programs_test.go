@@ -41,7 +41,8 @@ func checkPrograms(t *testing.T, old string) {
 				t.Error(strings.TrimPrefix(err.Error(), old+"/"))
 			}
 		}
-		if files += len(p.GoFiles); len(accepted) == 0 {
+		files += len(p.GoFiles)
+		if len(accepted) == 0 {
 			publicPrograms++
 			publicFiles += len(p.GoFiles)
 		}

@@ -105,7 +105,8 @@ func (w *world) tasks(n int, ok func(client.TaskInfo) bool) (found []client.Task
 	w.until(func() bool {
 		found = nil
 		for task, err := range w.in.Tasks(w.Context(), false) {
-			if require.NoError(w, err); ok(task) {
+			require.NoError(w, err)
+			if ok(task) {
 				found = append(found, task)
 			}
 		}
@@ -165,7 +166,9 @@ func TestBackgroundProceduresRunOnce(t *testing.T) {
 	}))
 	inWorld(t, func(w *world) {
 		const homes, rounds = 26, 4
-		ctx, count, logs := w.Context(), client.NewFunc[string, string]("count"), make(map[string]string)
+		ctx := w.Context()
+		count := client.NewFunc[string, string]("count")
+		logs := make(map[string]string)
 		for i := range homes {
 			home := string(rune('a' + i))
 			w.put(home, "old")
@@ -467,7 +470,8 @@ func TestJ7AProcedureCreatesNoWorkForItsJob(t *testing.T) {
 			defer cancel()
 			job, err := client.NewFunc[string, string]("copy").Apply(ctx, w.in.All(), c.how, c.option)
 			require.NoError(w, err)
-			if err = job.Wait(ctx); c.refused {
+			err = job.Wait(ctx)
+			if c.refused {
 				require.ErrorContains(w, err, `/1x", which the job would visit`, c.how)
 			} else {
 				require.NoError(w, err, c.how)

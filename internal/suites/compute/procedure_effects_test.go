@@ -107,7 +107,8 @@ func TestMessagesCommitWithTheirTransaction(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				if runs++; runs == 1 {
+				runs++
+				if runs == 1 {
 					_, err = b.DB.Keyspace("away").Put(t.Context(), []byte("read"), nil)
 				}
 				return errors.Join(err, tx.Add("home", []byte("a/n"), 1), tx.Put("away", []byte("written"), nil))

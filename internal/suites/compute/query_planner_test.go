@@ -239,7 +239,9 @@ func TestH7OrdersGiveTheResultsOfSorts(t *testing.T) {
 				span := pick(r, ks.All(), ks.All(), ks.Prefix(tuple.MustPack("a")), ks.Span(tuple.MustPack("a", 9), tuple.MustPack("b", 5)))
 				q := client.Query{Where: scope.And("not (not (" + where + "))"), Select: []string{"key", pick(r, "n as other", "n as f")}, By: strings.Join(by, ",")}
 				all, _, _ := page(t, db, span, q)
-				q.Where, q.Top, q.Offset = scope.And(where), pick(r, 1, 2, 5, 15, 50), pick(r, 0, 0, 3)
+				q.Where = scope.And(where)
+				q.Top = pick(r, 1, 2, 5, 15, 50)
+				q.Offset = pick(r, 0, 0, 3)
 				got, access, _ := page(t, db, span, q)
 				want := all[min(len(all), q.Offset):min(len(all), q.Offset+q.Top)]
 				require.Equal(t, fmt.Sprintf("%q", want), fmt.Sprintf("%q", got), "%+v\n%s", q, access)

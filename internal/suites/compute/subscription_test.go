@@ -52,7 +52,8 @@ var (
 			}
 			values = append(values, string(value))
 		}
-		if span := txn.Prefix([]byte(in.Prefix)); in.Prefix != "" {
+		span := txn.Prefix([]byte(in.Prefix))
+		if in.Prefix != "" {
 			span.Limit, span.Reverse = 1, true
 			for r, err := range tx.Scan("live", span) {
 				if err != nil {

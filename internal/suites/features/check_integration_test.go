@@ -46,7 +46,9 @@ func TestCheckAsRestrictedUser(t *testing.T) {
 		require.Contains(t, saved.RunError, "canceled")
 
 		var notes []string
-		o.Started, o.History, o.Note = c.Nodes[2].Crash, "", func(text string) { notes = append(notes, text) }
+		o.Started = c.Nodes[2].Crash
+		o.History = ""
+		o.Note = func(text string) { notes = append(notes, text) }
 		s, err := check.Run(ctx, o)
 		require.NoError(t, err, s.Errors)
 		require.Contains(t, notes, "All workloads are running. Inject your faults within the next 6s.")

@@ -101,7 +101,10 @@ func inErasableWorld(t *testing.T, test func(*testing.T, *world)) {
 		}, udf.Keyspaces("default"))
 		c := locustest.New(t, locustest.Nodes(3), locustest.Functions(take),
 			locustest.Configure(func(_ int, o *server.Options) {
-				o.Retention, o.MergeAfter, o.Compression, o.Zone = shortWindow, shortWindow, "none", cmp.Or(o.Zone, "old")
+				o.Retention = shortWindow
+				o.MergeAfter = shortWindow
+				o.Compression = "none"
+				o.Zone = cmp.Or(o.Zone, "old")
 			}))
 		ctx, cancel := context.WithTimeout(simnet.Context(t), 15*time.Minute)
 		defer cancel()

@@ -12,7 +12,9 @@ import (
 func TestARustGuestWritesToTwoRanges(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.register("transfer", "examples/guests/rust/transfer.wasm")
-		ks, ann, zoe := w.Keyspace(t, "accounts/m"), []byte("accounts/ann"), []byte("accounts/zoe")
+		ks := w.Keyspace(t, "accounts/m")
+		ann := []byte("accounts/ann")
+		zoe := []byte("accounts/zoe")
 		for _, key := range [][]byte{ann, zoe} {
 			_, err := ks.Put(w.ctx, key, []byte("10"))
 			require.NoError(t, err)
@@ -28,7 +30,11 @@ func TestARustGuestWritesToTwoRanges(t *testing.T) {
 }
 
 func TestTheSandboxLimitsFuelAndMemory(t *testing.T) {
-	const spin, takeAllMemory, pageSize = "s", "m", 64 << 10
+	const (
+		spin          = "s"
+		takeAllMemory = "m"
+		pageSize      = 64 << 10
+	)
 	inWorld(t, func(t *testing.T, w *world) {
 		w.register("writer", "udf/wasm/testdata/hostile.wasm")
 		f, key := client.NewFunc[string, []byte]("writer", client.Raw), w.ks.Key([]byte("a"))

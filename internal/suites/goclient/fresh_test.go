@@ -183,7 +183,9 @@ func TestAScanOfManyRangesAsksTheStores(t *testing.T) {
 			require.NoError(t, c.DB.TransferRange(ctx, r.ID, client.StoreID(c.Nodes[(home+1)%3].StoreID())))
 		}
 		scan := func() (requestsPerRange uint64, took time.Duration) {
-			before, began, records := c.DB.Stats().Requests, time.Now(), 0
+			before := c.DB.Stats().Requests
+			began := time.Now()
+			records := 0
 			for _, err := range wide.Scan(ctx, wide.All()) {
 				require.NoError(t, err)
 				records++

@@ -51,7 +51,8 @@ func TestSlowTransactionCommitsBesideAQuickWriter(t *testing.T) {
 					case <-written:
 					case <-time.After(250 * time.Millisecond):
 					}
-					if tx.Put(keyIn(ks, "a"), []byte("slow")); read != "readonly" {
+					tx.Put(keyIn(ks, "a"), []byte("slow"))
+					if read != "readonly" {
 						tx.Put(keyIn(ks, "x1"), []byte("slow"))
 					}
 					return nil

@@ -133,7 +133,8 @@ func TestTransactNamesTheErrorOfItsLastConflict(t *testing.T) {
 		defer cancel()
 		runs := 0
 		_, err := n.Transact(soon, func(tx *client.Tx) error {
-			if runs++; runs == 2 {
+			runs++
+			if runs == 2 {
 				cancel()
 			}
 			if _, err := tx.GetMany(keyIn(ks, "busy")); err != nil {
@@ -151,7 +152,8 @@ func TestTransactNamesTheErrorOfItsLastConflict(t *testing.T) {
 func conflictOnce(n *txNode, ks *client.Keyspace, then func(*client.Tx) error) func(*client.Tx) error {
 	runs := 0
 	return func(tx *client.Tx) error {
-		if runs++; runs > 1 {
+		runs++
+		if runs > 1 {
 			return then(tx)
 		}
 		must(tx.GetMany(keyIn(ks, "busy")))
@@ -193,7 +195,10 @@ func TestTransactLosesNoError(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := startTxNode(t)
-		ks, missing, soldOut, closing := n.create("a"), n.Keyspace("missing"), errors.New("sold out"), errors.New("closing")
+		ks := n.create("a")
+		missing := n.Keyspace("missing")
+		soldOut := errors.New("sold out")
+		closing := errors.New("closing")
 		var tooMany []client.Key
 		for _, name := range numbered(client.MaxTxReads+1, 5) {
 			tooMany = append(tooMany, keyIn(ks, name))

@@ -37,7 +37,8 @@ func TestT27AReaderFinishesBesideWritersOfManyKeys(t *testing.T) {
 				must(n.Transact(ctx, func(tx *client.Tx) error {
 					require.Less(t, runs, len(names), "the transaction starves")
 					key := []byte(names[runs])
-					if runs++; read == "scan" {
+					runs++
+					if read == "scan" {
 						must(scanned(tx, ks.All()))
 					} else {
 						must(tx.GetMany(all...))

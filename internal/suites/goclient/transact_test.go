@@ -124,7 +124,8 @@ func TestTransactChecksAScanOfSeveralRanges(t *testing.T) {
 			runs := 0
 			must(n.Transact(ctx, func(tx *client.Tx) error {
 				must(scanned(tx, span))
-				if runs++; runs == 1 {
+				runs++
+				if runs == 1 {
 					must(putAll(n.DB, ks, "v", "x"))
 				}
 				return nil
@@ -237,7 +238,8 @@ func TestTransactGivesUpAmongConflicts(t *testing.T) {
 			ending, cancel := context.WithCancel(ctx)
 			runs := 0
 			_, err := n.Transact(ending, conflicting(ks, key, func() {
-				if runs++; runs == 4 {
+				runs++
+				if runs == 4 {
 					cancel()
 				}
 			}))

@@ -86,7 +86,8 @@ func newTxModel(t *testing.T, n *txNode, name string) *txModel {
 func (m *txModel) key() string { return m.order[m.rng.IntN(len(m.order))] }
 
 func (m *txModel) step(tx *client.Tx) {
-	switch key := m.key(); m.rng.IntN(5) {
+	key := m.key()
+	switch m.rng.IntN(5) {
 	case 0:
 		m.records[key] = strings.Repeat(fmt.Sprint(m.rng.IntN(10)), m.rng.IntN(3))
 		tx.Put(keyIn(m.ks, key), []byte(m.records[key]))
@@ -109,7 +110,10 @@ func (m *txModel) step(tx *client.Tx) {
 
 // span returns a random span, and a function that says which keys it has.
 func (m *txModel) span() (client.Span, func(string) bool) {
-	switch from, to, kind := m.key(), m.key(), m.rng.IntN(3); {
+	from := m.key()
+	to := m.key()
+	kind := m.rng.IntN(3)
+	switch {
 	case kind == 0:
 		return m.ks.All(), func(string) bool { return true }
 	case kind == 1 || m.hashed:
@@ -122,7 +126,10 @@ func (m *txModel) span() (client.Span, func(string) bool) {
 
 func (m *txModel) scan(tx *client.Tx) {
 	span, contains := m.span()
-	limit, leaveAfter, reverse, keysOnly := m.rng.IntN(6), 1+m.rng.IntN(12), m.rng.IntN(2) == 0, m.rng.IntN(3) == 0
+	limit := m.rng.IntN(6)
+	leaveAfter := 1 + m.rng.IntN(12)
+	reverse := m.rng.IntN(2) == 0
+	keysOnly := m.rng.IntN(3) == 0
 	opts, order := []client.ReadOption{client.Limit(limit), client.PageBytes(m.rng.IntN(2) * 64)}, slices.Clone(m.order)
 	if reverse {
 		opts = append(opts, client.Reverse())
@@ -144,7 +151,8 @@ func (m *txModel) scan(tx *client.Tx) {
 		require.NoError(m.t, err)
 		got = append(got, string(item.Key)+"="+string(item.Value))
 		clear(item.Key) // the item is the caller's
-		if clear(item.Value); len(got) == leaveAfter {
+		clear(item.Value)
+		if len(got) == leaveAfter {
 			break
 		}
 	}
@@ -185,7 +193,8 @@ func TestTransactNoticesPhantoms(t *testing.T) {
 					runs := 0
 					must(n.Transact(ctx, func(tx *client.Tx) error {
 						must(scanned(tx, span, c.opts...))
-						switch runs++; {
+						runs++
+						switch {
 						case runs == 1 && letter < 'a':
 							must(ks.Delete(ctx, key))
 						case runs == 1:

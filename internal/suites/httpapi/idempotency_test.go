@@ -57,7 +57,11 @@ func TestB8RetriesGetTheFirstResponse(t *testing.T) {
 		node := start(t, takeProcedure)
 		require.NoError(t, node.db.CreateKeyspace(t.Context(), "shop", splitAt("m")))
 		ks := node.db.Keyspace("shop")
-		const kv, take, txn = " /v1/kv/shop?key=stock", "POST /v1/call/take?keyspace=shop&home=stock", "POST /v1/txn"
+		const (
+			kv   = " /v1/kv/shop?key=stock"
+			take = "POST /v1/call/take?keyspace=shop&home=stock"
+			txn  = "POST /v1/txn"
+		)
 		const ifOne = `{"keyspace":"shop","if":[{"key":"stock","value":"1"}],"then":[{"op":"add","key":"a","by":1},` +
 			`{"op":"put","key":"stock","value":"0"},{"op":"get","key":"stock"},{"op":"scan","prefix":"none","limit":1}],"else":[{"op":"get","key":"stock"}]}`
 		const add = `{"keyspace":"shop","then":[{"op":"add","key":"stock","by":1}]}`
@@ -82,7 +86,8 @@ func TestB8RetriesGetTheFirstResponse(t *testing.T) {
 			put(t, ks, "stock", c.before)
 			first := node.keyed(t, key, c.request, c.body, headers...)
 			require.True(t, strings.HasPrefix(first, c.first), "%v: %s", c, first)
-			if put(t, ks, "stock", c.between); c.between == "" {
+			put(t, ks, "stock", c.between)
+			if c.between == "" {
 				node.expect(t, http.StatusNoContent, "DELETE"+kv, "")
 			}
 			require.Equal(t, first, node.keyed(t, `"`+key+`"`, c.request, c.body, headers...), c)
@@ -187,7 +192,8 @@ func TestB8TransactOnceKeepsItsRefusal(t *testing.T) {
 				func(*client.Tx) (int, error) { return 2, nil },
 				func(*client.Tx) (int, error) { return 0, errors.New("another error") },
 			} {
-				if err := once(key, "claim", repeated); key == "large" {
+				err := once(key, "claim", repeated)
+				if key == "large" {
 					require.ErrorContains(t, err, "condition failed")
 					require.NotErrorIs(t, err, client.ErrResultNotKept, "that would say that it has committed")
 				} else {
@@ -228,10 +234,12 @@ func TestB8CopiesOnAllNodesWithCrashes(t *testing.T) {
 					resp.Header = nil
 					err = resp.Write(&text)
 				}
-				if cancel(); err == nil && resp.StatusCode == http.StatusOK {
+				cancel()
+				if err == nil && resp.StatusCode == http.StatusOK {
 					return text.String()
 				}
-				if dropped.Store(key, true); !assert.Less(t, i, 100, "%v %s", err, &text) {
+				dropped.Store(key, true)
+				if !assert.Less(t, i, 100, "%v %s", err, &text) {
 					return ""
 				}
 				time.Sleep(100 * time.Millisecond)

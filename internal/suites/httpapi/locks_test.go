@@ -30,7 +30,11 @@ func TestLocksAcrossNodes(t *testing.T) {
 			require.Equal(t, status, a.code, "%s: %s", request, a.body)
 			return a.body
 		}
-		const acquire, renew, release = "POST" + reportLock + "/acquire", "POST" + reportLock + "/renew", "POST" + reportLock + "/release"
+		const (
+			acquire = "POST" + reportLock + "/acquire"
+			renew   = "POST" + reportLock + "/renew"
+			release = "POST" + reportLock + "/release"
+		)
 		require.Contains(t, ask(400, acquire, `{"ttl":"1ms"}`), "TTL")
 		require.Contains(t, ask(400, release, `{"token":17}`), "token")
 		ask(409, renew, `{"token":"0"}`)

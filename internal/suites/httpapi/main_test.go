@@ -87,7 +87,8 @@ func (node *testNode) begin(t testing.TB, address, request, body string, headers
 	require.NoError(t, err)
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
-		if r.Header.Add(name, value); name == "Host" {
+		r.Header.Add(name, value)
+		if name == "Host" {
 			r.Host = value
 		}
 	}

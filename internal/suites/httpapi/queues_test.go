@@ -184,7 +184,11 @@ func TestQueuesAndLocksOfUsers(t *testing.T) {
 func TestQueuesWithIdempotencyKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := start(t)
-		const enqueue, claim, wait = "POST" + mailQueue + "/enqueue", "POST" + mailQueue + "/claim", `{"wait":"1m"}`
+		const (
+			enqueue = "POST" + mailQueue + "/enqueue"
+			claim   = "POST" + mailQueue + "/claim"
+			wait    = `{"wait":"1m"}`
+		)
 		twice := func(key, request, body, want string) string {
 			t.Helper()
 			first := node.keyed(t, key, request, body)

@@ -87,7 +87,8 @@ func testTables(t *testing.T, node *testNode, path string) {
 		a := node.ask(t, node.HTTPAddr(), "POST"+path+"/delete", `{"where":"hall == $h","params":{"h":"d"}}`, "Idempotency-Key: where")
 		require.JSONEq(t, `{"deleted":1}`, a.body)
 	}
-	if body := `{"where":"n == 2","partition":"d"}`; strings.Contains(path, ":") {
+	body := `{"where":"n == 2","partition":"d"}`
+	if strings.Contains(path, ":") {
 		has(200, "POST"+path+"/delete", body, `{"deleted":1}`)
 	} else {
 		has(400, "POST"+path+"/delete", body, "partition")

@@ -61,7 +61,9 @@ func TestMultiGet(t *testing.T) {
 		node := start(t)
 		ks := node.keyspace(t, splitAt("m"))
 		path := "/v1/get/" + ks.Name()
-		a, z, binary := put(t, ks, "a", `{"a":"<b>"}`), put(t, ks, "z", ""), put(t, ks, "\xff", "\xfe")
+		a := put(t, ks, "a", `{"a":"<b>"}`)
+		z := put(t, ks, "z", "")
+		binary := put(t, ks, "\xff", "\xfe")
 		got := post[reading](t, node, path, `{"keys":["z","none","a","z"]}`)
 		require.Equal(t, []*record{{Key: "z", Timestamp: z}, nil, {Key: "a", Value: `{"a":"<b>"}`, Timestamp: a}, {Key: "z", Timestamp: z}}, got.Records)
 		require.Equal(t, []*record{{KeyBase64: []byte{0xff}, ValueBase64: []byte{0xfe}, Timestamp: binary}}, post[reading](t, node, path, `{"keys_base64":["/w=="]}`).Records)
@@ -200,9 +202,11 @@ func TestWrongBodies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := start(t)
 		const (
-			get, txn, query = "POST /v1/get/default", "POST /v1/txn", "POST /v1/query/default"
-			in              = `{"keyspace":"default",`
-			future          = "99999999999999.00000"
+			get    = "POST /v1/get/default"
+			txn    = "POST /v1/txn"
+			query  = "POST /v1/query/default"
+			in     = `{"keyspace":"default",`
+			future = "99999999999999.00000"
 		)
 		for _, c := range []struct{ request, body, says string }{
 			{get, `{"keys":["a"]`, "the body is not JSON"},

@@ -56,7 +56,9 @@ func TestU30EveryRequestToAnApp(t *testing.T) {
 		c := locustest.New(t, locustest.Permissions())
 		deployShop(t, c.DB, "shop", strings.Replace(shopApp, `"buy",`, `"buy", "unconfined": true,`, 1))
 		deployShop(t, c.DB, "shop", shopApp)
-		conn, mail, tokens := dial(t, c, 0), string(queuefmt.KeysInApp("mail")), map[string]string{}
+		conn := dial(t, c, 0)
+		mail := string(queuefmt.KeysInApp("mail"))
+		tokens := map[string]string{}
 		for user, grants := range map[string][]client.Grant{
 			"team": {client.AppGrant("admin", "shop")}, "x": {client.AppGrant("execute", "sho*")},
 			"rw":   {client.AppGrant("read", "shop"), client.AppGrant("write", "shop")},
@@ -82,7 +84,11 @@ func TestU30EveryRequestToAnApp(t *testing.T) {
 }
 
 func appRows(l, indexes, outside keys.Layout, hash []byte) []row {
-	const tenants, callers, data = "team x acme plain", "team x", "team rw"
+	const (
+		tenants = "team x acme plain"
+		callers = "team x"
+		data    = "team rw"
+	)
 	key := func(elements ...any) []byte { return l.Encode(tuple.MustPack(elements...)) }
 	span := func(elements ...any) *pb.Span { return api.SpanToProto(keys.PrefixSpan(key(elements...))) }
 	acme, argument := key("acme"), []byte(`{"tenant":"acme"}`)
@@ -159,7 +165,9 @@ func TestATenantOfAnApp(t *testing.T) {
 		c, ctx := locustest.New(t, locustest.Permissions()), t.Context()
 		team, ann := c.User(t, "team", client.AppGrant("admin", "shop")), c.User(t, "ann", onPartition("acme"))
 		deployShop(t, team, "shop", shopApp)
-		fn, shop, own := client.NewFunc[json.RawMessage, json.RawMessage], ann.App("shop"), []byte(`{"tenant":"acme"}`)
+		fn := client.NewFunc[json.RawMessage, json.RawMessage]
+		shop := ann.App("shop")
+		own := []byte(`{"tenant":"acme"}`)
 		ops := func(list string) []byte { return []byte(`{"tenant":"acme","ops":[` + list + `]}`) }
 		const put = `{"op":"table.put","table":":orders","record":{"tenant":"acme","id":1}}`
 

@@ -54,7 +54,10 @@ var auditFunctions = []udf.Function{
 func auditedCluster(t *testing.T, options ...locustest.Option) (*locustest.Cluster, func() []auditEvent) {
 	dir := t.TempDir()
 	c := locustest.New(t, append(options, locustest.Functions(auditFunctions...), locustest.Configure(func(i int, o *server.Options) {
-		o.AuditLog, o.HTTPListen, o.RedisListen, o.RedisKeyspace = filepath.Join(dir, strconv.Itoa(i)), "127.0.0.1:0", "127.0.0.1:0", "vault"
+		o.AuditLog = filepath.Join(dir, strconv.Itoa(i))
+		o.HTTPListen = "127.0.0.1:0"
+		o.RedisListen = "127.0.0.1:0"
+		o.RedisKeyspace = "vault"
 	}))...)
 	return c, func() (events []auditEvent) {
 		for _, n := range c.Nodes {
@@ -65,7 +68,9 @@ func auditedCluster(t *testing.T, options ...locustest.Option) (*locustest.Clust
 			for line := range strings.Lines(string(text)) {
 				var e auditEvent
 				require.NoError(t, json.Unmarshal([]byte(line), &e))
-				e.Time, e.Credential, e.Address = time.Time{}, "", ""
+				e.Time = time.Time{}
+				e.Credential = ""
+				e.Address = ""
 				events = append(events, e)
 			}
 		}
@@ -105,7 +110,9 @@ func TestEveryAccessIsCounted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, stop := auditedCluster(t, locustest.Nodes(3), locustest.Permissions())
-		ctx, key, value := t.Context(), []byte(secret), []byte(`{"id":"`+secret+`"}`)
+		ctx := t.Context()
+		key := []byte(secret)
+		value := []byte(`{"id":"` + secret + `"}`)
 		for _, name := range []string{"vault", "vault-indexes", "open", "results"} {
 			o := client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}, Audited: name == "vault"}
 			require.NoError(t, c.DB.CreateKeyspace(ctx, name, o))

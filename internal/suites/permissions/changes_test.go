@@ -296,7 +296,9 @@ func TestAuditLog(t *testing.T) {
 				continue
 			}
 			require.True(t, !e.Time.IsZero() && e.Credential != "" && strings.HasPrefix(e.Address, "127.0.0.1:"), line)
-			e.Time, e.Credential, e.Address = time.Time{}, "", ""
+			e.Time = time.Time{}
+			e.Credential = ""
+			e.Address = ""
 			events = append(events, e)
 		}
 		require.Subset(t, events, []auditEvent{

@@ -216,7 +216,8 @@ func TestU11PrefixesInHashKeyspaces(t *testing.T) {
 		requireDenied(t, err, "read")
 		scan := func(span client.Span) (n int, err error) {
 			for _, err := range k.Scan(t.Context(), span) {
-				if n++; err != nil {
+				n++
+				if err != nil {
 					return n - 1, err
 				}
 			}

@@ -52,7 +52,8 @@ var testFunctions = []udf.Function{
 		Init: func(arg int) (int, error) { return arg, nil },
 		Add: func(ctx context.Context, acc int, b udf.Batch) (int, error) {
 			for key := range b.All() {
-				if udf.Logf(ctx, "at %s", key); acc < 0 {
+				udf.Logf(ctx, "at %s", key)
+				if acc < 0 {
 					return 0, udf.Error(7, "the key is "+string(key))
 				}
 			}

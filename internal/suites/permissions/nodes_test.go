@@ -32,7 +32,9 @@ func TestU8NodesDecideWithoutTheDriver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, c := simnet.Context(t), locustest.New(t, locustest.Nodes(3), locustest.Permissions())
-		alice, bob, carol := c.Token(t, "alice"), c.Token(t, "bob"), c.Token(t, "carol")
+		alice := c.Token(t, "alice")
+		bob := c.Token(t, "bob")
+		carol := c.Token(t, "carol")
 		done, err := c.DB.Auth().RemoveUser(ctx, "alice")
 		require.NoError(t, err)
 		require.Empty(t, done.Pending)
@@ -76,7 +78,10 @@ func TestU6EveryNodeNeedsTheNodeName(t *testing.T) {
 		first, elsewhere := c.Nodes[0], machine.With(ctx, simnet.Of(t).Host("second"))
 		joiner := func(name string) server.Options {
 			o := first.Options
-			o.Data, o.Listen, o.GossipListen, o.HTTPListen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+			o.Data = t.TempDir()
+			o.Listen = "127.0.0.1:0"
+			o.GossipListen = "127.0.0.1:0"
+			o.HTTPListen = "127.0.0.1:0"
 			o.Join, o.TLSNodeName = []string{first.Addr()}, name
 			return o
 		}

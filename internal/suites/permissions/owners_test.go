@@ -50,7 +50,9 @@ func TestU17OnlyTheOwnerOrAnAdministratorChangesAJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := ownersCluster(t), t.Context()
 		ks := grouped(t, c, client.KeyspaceOptions{}, "a/1").Name()
-		ann, bob, boss := team(t, c, "ann", ks), team(t, c, "bob", ks), c.User(t, "boss", grant("admin", ks, ""))
+		ann := team(t, c, "ann", ks)
+		bob := team(t, c, "bob", ks)
+		boss := c.User(t, "boss", grant("admin", ks, ""))
 		_, err := schedule(t, ann, "nightly", ks, "@daily")
 		require.NoError(t, err)
 		job := bob.Job("nightly")

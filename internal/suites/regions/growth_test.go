@@ -75,7 +75,8 @@ func grow(t *testing.T, nodes, full int) {
 func TestBytesFollowDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(3), locustest.Configure(func(node int, o *server.Options) {
-			if o.CapacityBytes = 4 << 30; node == 4 {
+			o.CapacityBytes = 4 << 30
+			if node == 4 {
 				o.CapacityBytes *= 2
 			}
 		}))
@@ -142,7 +143,9 @@ func evenBytes(t *testing.T, c *locustest.Cluster) error {
 	var sum, capacity, off float64
 	var sizes []uint64
 	for _, n := range nodes {
-		sum, capacity, sizes = sum+float64(n.RangeBytes), capacity+float64(n.CapacityBytes), append(sizes, n.RangeBytes>>10)
+		sum = sum + float64(n.RangeBytes)
+		capacity = capacity + float64(n.CapacityBytes)
+		sizes = append(sizes, n.RangeBytes>>10)
 	}
 	for _, n := range nodes {
 		off = max(off, math.Abs(float64(n.RangeBytes)/sum*capacity/float64(n.CapacityBytes)-1))
@@ -169,7 +172,8 @@ func copiedSince(t *testing.T, c *locustest.Cluster, begun time.Time) (sum float
 			continue
 		}
 		require.NotContains(t, s.Step, "remove the learner", "%+v", s)
-		if name := fmt.Sprint(s.Range, s.Step); strings.HasPrefix(s.Step, "add a learner") {
+		name := fmt.Sprint(s.Range, s.Step)
+		if strings.HasPrefix(s.Step, "add a learner") {
 			require.False(t, made[name], "%+v", s)
 			sum, made[name] = sum+float64(sizes[s.Range]), true
 		}

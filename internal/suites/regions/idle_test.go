@@ -46,7 +46,9 @@ func (c *idleCluster) messages(t *testing.T) float64 {
 	take := func() (sum simnet.Traffic, most int) {
 		for _, n := range c.Nodes {
 			sent := simnet.Of(t).Host(n.Options.Data).TakeTraffic()
-			sum.Writes, sum.Datagrams, sum.Bytes = sum.Writes+sent.Writes, sum.Datagrams+sent.Datagrams, sum.Bytes+sent.Bytes
+			sum.Writes = sum.Writes + sent.Writes
+			sum.Datagrams = sum.Datagrams + sent.Datagrams
+			sum.Bytes = sum.Bytes + sent.Bytes
 			most = max(most, sent.Writes+sent.Datagrams)
 		}
 		return sum, most

@@ -28,7 +28,8 @@ func regionsOfRanges(t *testing.T, c *locustest.Cluster, keyspace string) (repli
 		}
 		for _, rep := range r.Replicas {
 			region := c.Nodes[rep.Store-1].Options.Region
-			if replicas = append(replicas, region); rep.Store == r.Leaseholder {
+			replicas = append(replicas, region)
+			if rep.Store == r.Leaseholder {
 				leases = append(leases, region)
 			}
 		}
@@ -40,7 +41,9 @@ func regionsOfRanges(t *testing.T, c *locustest.Cluster, keyspace string) (repli
 
 func TestStrictCreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx, us := newCluster(t, 9), t.Context(), []string{"us"}
+		c := newCluster(t, 9)
+		ctx := t.Context()
+		us := []string{"us"}
 		create := func(name string, o client.KeyspaceOptions) {
 			t.Helper()
 			begun := time.Now()

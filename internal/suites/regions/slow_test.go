@@ -42,7 +42,8 @@ func newSlowTrial(t *testing.T, c *locustest.Cluster, ranges int, onDriver bool)
 	status, err := c.DB.Status(t.Context())
 	must(t, err)
 	for i, addr := range c.Addrs() {
-		if s.victim = c.Nodes[i]; (addr == status.DriverAddress) == onDriver && len(s.ledKeys()) > 0 {
+		s.victim = c.Nodes[i]
+		if (addr == status.DriverAddress) == onDriver && len(s.ledKeys()) > 0 {
 			return s
 		}
 	}

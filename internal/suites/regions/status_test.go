@@ -106,7 +106,9 @@ func TestANodeOfTheOnlyAllowedRegionDies(t *testing.T) {
 		must(t, c.DB.CreateKeyspace(t.Context(), "bound", client.KeyspaceOptions{Regions: []string{"eu"}, Strict: true}))
 		must(t, c.DB.CreateKeyspace(t.Context(), "loose", client.KeyspaceOptions{}))
 		must(t, c.DB.AlterKeyspace(t.Context(), "loose", client.KeyspaceChange{Zones: []string{"a"}}))
-		bound, loose, inEU := c.DB.Keyspace("bound"), c.DB.Keyspace("loose"), []map[string]int{{"eu": 3}}
+		bound := c.DB.Keyspace("bound")
+		loose := c.DB.Keyspace("loose")
+		inEU := []map[string]int{{"eu": 3}}
 		statusSays(t, c, "missing: \n", "no loss of region eu.*bound, loose; .* 2 of them", "moves: $")
 		require.Equal(t, inEU, replicaRegions(t, c, loose))
 

@@ -65,7 +65,8 @@ func TestY8TotalsAtRandomMoments(t *testing.T) {
 					stopFollowing = w.follow()
 				}
 				stop := loadTotals(w)
-				if time.Sleep(time.Second); !younger {
+				time.Sleep(time.Second)
+				if !younger {
 					stopFollowing = w.follow()
 				}
 				var moments []client.Timestamp

@@ -108,7 +108,8 @@ func (w *world) write(random *rand.Rand, n int, keyspaces ...string) {
 		key, value := fmt.Appendf(nil, "g%d/%d", random.IntN(10), random.IntN(4)), fmt.Appendf(nil, `{"n":%d}`, random.IntN(100))
 		kind := random.IntN(10)
 		for _, name := range keyspaces {
-			switch ks := w.db.Keyspace(name); kind {
+			ks := w.db.Keyspace(name)
+			switch kind {
 			case 0, 1:
 				w.ok(ks.Delete(w.Context(), key))
 			case 2:

@@ -109,7 +109,9 @@ func TestApplication(t *testing.T) {
 			got.entries = slices.Max(steady.entries)
 			fmt.Fprintf(&report, format, row.name, fmt.Sprint(steady.trips), fmt.Sprint(steady.entries), fmt.Sprint(idle.trips), idle.entries)
 			if strings.HasPrefix(row.name, "page") {
-				got.nearest, got.farthest, got.fromGo = max(got.nearest, row.nearest), max(got.farthest, row.farthest), max(got.fromGo, row.fromGo)
+				got.nearest = max(got.nearest, row.nearest)
+				got.farthest = max(got.farthest, row.farthest)
+				got.fromGo = max(got.fromGo, row.fromGo)
 			}
 			assert.Equal(t, row.cost, got, row.name)
 		}

@@ -54,7 +54,9 @@ func (w *world) insert(into *table.Table[seat], tenant int) error {
 
 func TestATransactionWithinATenantIsOneEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx, orders := locustest.New(t), t.Context(), defineSeats("box:orders")
+		c := locustest.New(t)
+		ctx := t.Context()
+		orders := defineSeats("box:orders")
 		createBox(t, c.DB, seats, orders)
 		entries := func(f func() error) int {
 			before := proposedBy(t, c, c.Nodes[0])

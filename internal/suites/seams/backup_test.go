@@ -41,7 +41,11 @@ var backupRow = &row{
 
 func runBackup(c *cell) error {
 	// The first 800 KiB are read at once, and the rest takes two minutes.
-	const records, recordBytes, bytesPerSecond = 64, 64 << 10, 28 << 10
+	const (
+		records        = 64
+		recordBytes    = 64 << 10
+		bytesPerSecond = 28 << 10
+	)
 	want := map[string]string{}
 	for i := range records {
 		key := fmt.Sprintf("%c%d", "az"[i%2], i)

@@ -86,7 +86,8 @@ func runFollow(c *cell) error {
 		}
 	})
 	after, has, err := saved("after")
-	if requireMoment(before, had); err == nil {
+	requireMoment(before, had)
+	if err == nil {
 		requireMoment(after, has)
 	}
 	return err

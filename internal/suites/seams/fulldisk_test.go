@@ -42,7 +42,10 @@ func TestAFullDiskLetsPeopleOut(t *testing.T) {
 			o.MinFreeBytes, host = minFree, simnet.Of(t).Host(o.Data)
 			host.SetFreeBytes(2 * minFree)
 		}))
-		ctx, db, ks, run := t.Context(), c.DB, c.DB.Keyspace("default"), tabledb.Runner(c.DB)
+		ctx := t.Context()
+		db := c.DB
+		ks := c.DB.Keyspace("default")
+		run := tabledb.Runner(c.DB)
 		set := client.NewFunc[string, bool]("set")
 		errorOf := func(_ any, err error) error { return err }
 		refused := func(what string, err error) { assert.ErrorAs(t, err, new(*client.DiskFullError), what) }

@@ -153,7 +153,8 @@ func (s *eventSource) connect(web *http.Client) error {
 		r.Header.Set("Authorization", "Bearer "+s.c.token)
 	}
 	s.mu.Lock()
-	if s.cancel = cancel; s.lastID != "" {
+	s.cancel = cancel
+	if s.lastID != "" {
 		r.Header.Set("Last-Event-ID", s.lastID)
 	}
 	s.mu.Unlock()
@@ -176,7 +177,8 @@ func (s *eventSource) connect(web *http.Client) error {
 		if err != nil {
 			return nil
 		}
-		if name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ": "); line != "\n" {
+		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ": ")
+		if line != "\n" {
 			fields[name] = value
 			continue
 		}

@@ -41,7 +41,8 @@ func TestOneGrantCoversAPartition(t *testing.T) {
 			_, err = db.Transact(ctx, func(tx *client.Tx) error {
 				n = 0
 				for _, err := range tx.Scan(span, opts...) {
-					if n++; err != nil {
+					n++
+					if err != nil {
 						return err
 					}
 				}

@@ -70,7 +70,8 @@ func runProcedure(c *cell) error {
 	call := func() error {
 		n := len(outcomes)
 		got, err := appendTwice.Do(c.ctx, c.ks.Home([]byte("a")), n)
-		if outcomes = append(outcomes, err); err == nil && got.Value.Number != n {
+		outcomes = append(outcomes, err)
+		if err == nil && got.Value.Number != n {
 			c.Errorf("call %d got the result of call %d", n, got.Value.Number)
 		}
 		if err == nil && got.Value.Began+1 == uint64(got.Timestamp) {

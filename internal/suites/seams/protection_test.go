@@ -67,7 +67,9 @@ type guarded struct {
 
 func newGuarded(t *testing.T) guarded {
 	c := locustest.New(t, locustest.Nodes(3), locustest.Functions(bypassingFunctions...), locustest.Configure(func(_ int, o *server.Options) {
-		o.RedisListen, o.RedisKeyspace, o.HTTPListen = "127.0.0.1:0", "orders", "127.0.0.1:0"
+		o.RedisListen = "127.0.0.1:0"
+		o.RedisKeyspace = "orders"
+		o.HTTPListen = "127.0.0.1:0"
 	}))
 	g := guarded{t, c, t.Context(), c.DB.Keyspace("orders"), c.DB.Keyspace("plain")}
 	for _, ks := range []*client.Keyspace{g.orders, g.plain} {
@@ -165,8 +167,13 @@ func (g guarded) httpPut(path string) error {
 func TestA12NothingBypassesAProtectedTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGuarded(t)
-		ctx, db, orders, plain := g.ctx, g.DB, g.orders, g.plain
-		a, z, value := []byte("a/1"), []byte("z/1"), []byte("3")
+		ctx := g.ctx
+		db := g.DB
+		orders := g.orders
+		plain := g.plain
+		a := []byte("a/1")
+		z := []byte("z/1")
+		value := []byte("3")
 		g.protect(true)
 		before, plainBefore := g.records(orders), g.records(plain)
 		for _, way := range []struct {
@@ -259,7 +266,10 @@ func (g guarded) window(on, into *client.Keyspace) client.Window {
 func TestA12WhatProtectionAllows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGuarded(t)
-		ctx, db, orders, a := g.ctx, g.DB, g.orders, []byte("a/1")
+		ctx := g.ctx
+		db := g.DB
+		orders := g.orders
+		a := []byte("a/1")
 		id, err := db.NewRequestID(ctx)
 		require.NoError(t, err)
 		first, err := orders.Put(ctx, a, []byte("once"), client.WithRequestID(id))

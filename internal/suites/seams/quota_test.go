@@ -20,9 +20,15 @@ import (
 func TestA10AKeyspaceStaysNearItsQuota(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const quota, value, perSecond = 100_000, 1000, 20
+		const (
+			quota     = 100_000
+			value     = 1000
+			perSecond = 20
+		)
 		c := locustest.New(t, locustest.Nodes(3))
-		ctx, db, shop := simnet.Context(t), c.DB, c.DB.Keyspace("shop")
+		ctx := simnet.Context(t)
+		db := c.DB
+		shop := c.DB.Keyspace("shop")
 		require.NoError(t, db.CreateKeyspace(ctx, "shop", client.KeyspaceOptions{Quota: quota, Partition: client.PartitionHash, SplitInto: 3}))
 		put := func(i int) error {
 			_, err := shop.Put(ctx, fmt.Append(nil, i), make([]byte, value))

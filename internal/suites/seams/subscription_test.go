@@ -70,7 +70,8 @@ func runSubscription(c *cell) error {
 	})
 	follow()
 	c.put("z", "after")
-	if follow(); len(ended) == 0 {
+	follow()
+	if len(ended) == 0 {
 		return nil
 	}
 	err := <-ended

@@ -59,7 +59,8 @@ func TestTable(t *testing.T) {
 	}
 	for _, col := range columns {
 		t.Run(col.name, func(t *testing.T) {
-			if t.Parallel(); col == erasure {
+			t.Parallel()
+			if col == erasure {
 				testflag.SoakOnly(t, "runs all rows for more than an hour of fake time")
 			}
 			for _, together := range clusters(col, selected) {

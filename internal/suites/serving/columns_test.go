@@ -193,7 +193,9 @@ func TestColumnsAgreeWithAPlainLoop(t *testing.T) {
 
 // compare checks an aggregate, a pipeline, a map and a function against a scan, which does not use the scan cache.
 func compare(t *testing.T, db *client.DB, ks *client.Keyspace, span client.Span, ts client.Timestamp, least int64, took *client.RangeAccount) {
-	ctx, at, where := t.Context(), client.AtTimestamp(ts), fmt.Sprint("a >= ", least)
+	ctx := t.Context()
+	at := client.AtTimestamp(ts)
+	where := fmt.Sprint("a >= ", least)
 	var all []int64
 	var selected, groups [][]any
 	counts, sums := map[string]int64{}, map[string]int64{}
@@ -202,7 +204,8 @@ func compare(t *testing.T, db *client.DB, ks *client.Keyspace, span client.Span,
 		var r row
 		fields, _, _ := strings.Cut(string(item.Value[:100]), `,"pad"`)
 		require.NoError(t, json.Unmarshal([]byte(fields+"}"), &r))
-		if all = append(all, r.ID); r.A >= least {
+		all = append(all, r.ID)
+		if r.A >= least {
 			counts[r.G]++
 			sums[r.G] += r.A
 			selected = append(selected, []any{string(item.Key), r.A})

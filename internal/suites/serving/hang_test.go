@@ -142,7 +142,8 @@ func TestRowsOutlastAPausedNode(t *testing.T) {
 		db, rows := clientOf(t, c, others[0]), 0
 		for _, err := range db.QueryRows(t.Context(), db.Keyspace(ks.Name()).All(), client.Query{Select: []string{"id", "text"}, By: "id"}) {
 			require.NoError(t, err)
-			if rows++; rows == 1 {
+			rows++
+			if rows == 1 {
 				c.Partition(others[1])
 				time.AfterFunc(4*time.Second, c.Heal)
 			}

@@ -18,7 +18,9 @@ func TestAnHourBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(1))
-		ctx, db, ks := t.Context(), c.DB, c.Keyspace(t)
+		ctx := t.Context()
+		db := c.DB
+		ks := c.Keyspace(t)
 		write := func(key string, opts ...client.WriteOption) client.Timestamp {
 			at, err := ks.Put(ctx, []byte(key), []byte("v"), opts...)
 			require.NoError(t, err)

@@ -142,7 +142,9 @@ func deriveInto(name string) udf.Function {
 }
 
 func (s *shop) deploy() {
-	logs, functions, scripts := "", `{"name": "do"}`, []string{}
+	logs := ""
+	functions := `{"name": "do"}`
+	scripts := []string{}
 	for _, name := range s.triggers {
 		logs += fmt.Sprintf(shopLog, name)
 		functions += fmt.Sprintf(shopTrigger, name)
@@ -211,7 +213,8 @@ func (s *shop) drawTTL() time.Duration {
 }
 
 func (s *shop) step() {
-	switch o := s.draw(); s.rand.IntN(10) {
+	o := s.draw()
+	switch s.rand.IntN(10) {
 	case 0:
 		err := tableclient.Runner(s.db).Transact(s.t.Context(), func(tx txn.Tx) error {
 			return s.orders.Delete(tx, []any{o.Tenant, o.ID})

@@ -133,7 +133,8 @@ func (g *generator) partitioned() bool { return strings.Contains(g.table, ":") }
 
 // create defines the table. Any three successive seeds have all types, and all three kinds of keys.
 func (g *generator) create(seed int) {
-	if g.Key = []field{id}; seed%3 > 0 {
+	g.Key = []field{id}
+	if seed%3 > 0 {
 		g.Key = []field{{name: "k", kind: pick(g, fieldTypes...)}, id}
 	}
 	if seed%3 == 2 {
@@ -182,7 +183,8 @@ func (g *generator) value(f field) raw {
 // members returns random fields for a row or a patch.
 func (g *generator) members() row {
 	r := row{"cargo": raw(pick(g, cargo...))}
-	switch tags := several(g.IntN(4), func() raw { return g.value(g.tags) }); g.IntN(40) {
+	tags := several(g.IntN(4), func() raw { return g.value(g.tags) })
+	switch g.IntN(40) {
 	case 0:
 		r["tags"] = pick(g, g.value(g.tags), encode(append(tags, raw(g.tags.kind.wrong))))
 	case 1, 2, 3:
@@ -215,7 +217,8 @@ func (g *generator) members() row {
 func (g *generator) row() row {
 	r := g.members()
 	for _, f := range g.Key {
-		if r[f.name] = g.value(f); g.oneIn(10) {
+		r[f.name] = g.value(f)
+		if g.oneIn(10) {
 			r[strings.ToUpper(f.name)] = g.value(f)
 		}
 	}
@@ -252,7 +255,8 @@ func (g *generator) write() op {
 	case "update":
 		o.Set = g.members()
 	case "insert", "put":
-		if o.Record = g.row(); g.oneIn(2) {
+		o.Record = g.row()
+		if g.oneIn(2) {
 			for i, f := range g.Key {
 				o.Record[f.name] = o.Key[i]
 			}
@@ -326,11 +330,17 @@ func (g *generator) queries() []op {
 		o.Partition = partition
 		q.conditions = append(q.conditions, condition{g.Key[0], "==", []raw{o.Partition}})
 	}
-	switch name := q.field.name; g.IntN(3) {
+	name := q.field.name
+	switch g.IntN(3) {
 	case 0:
-		q.Select, q.By, q.columns = []string{name, "id"}, name+" desc, id desc", []field{q.field, id}
+		q.Select = []string{name, "id"}
+		q.By = name + " desc, id desc"
+		q.columns = []field{q.field, id}
 	case 1:
-		q.GroupBy, q.Aggregates, q.By, q.columns = []string{name}, []string{"count()"}, name+" desc", []field{q.field, id}
+		q.GroupBy = []string{name}
+		q.Aggregates = []string{"count()"}
+		q.By = name + " desc"
+		q.columns = []field{q.field, id}
 	default:
 		q.Aggregates = strings.Fields(strings.ReplaceAll("min(_) max(_) exact_distinct(_) count(_)", "(_)", "("+name+")"))
 		q.columns = []field{q.field, q.field, id, id}

@@ -102,7 +102,8 @@ func (d *door) scan(o op) any {
 		if page.Code != "" {
 			return refused(page.Code)
 		}
-		if rows = append(rows, decode[[]raw](page.Records)...); page.Next == "" {
+		rows = append(rows, decode[[]raw](page.Records)...)
+		if page.Next == "" {
 			return rows
 		}
 		fields["cursor"] = encode(page.Next)
@@ -130,7 +131,8 @@ func unquoted(value raw) string {
 
 func (d *door) query(o op) any {
 	body := decode[row](encode(o.Query))
-	if body["explain"] = true; o.Partition != nil {
+	body["explain"] = true
+	if o.Partition != nil {
 		body["partition"] = unquoted(o.Partition)
 	}
 	text := d.ask("POST /v1/query/"+d.table, body)

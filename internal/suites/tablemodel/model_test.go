@@ -255,8 +255,11 @@ func patched(old, patch row) row {
 		if nested, ok := change.(row); ok {
 			inner, _ := r[name].(row)
 			r[name] = patched(inner, nested)
-		} else if r[name] = change; string(change.(raw)) == "null" {
-			delete(r, name)
+		} else {
+			r[name] = change
+			if string(change.(raw)) == "null" {
+				delete(r, name)
+			}
 		}
 	}
 	return r
@@ -289,17 +292,21 @@ func (m *model) scan(o op) any {
 			}
 		}
 	}
-	if slices.SortFunc(entries, slices.Compare); s.Reverse {
+	slices.SortFunc(entries, slices.Compare)
+	if s.Reverse {
 		slices.Reverse(entries)
 	}
-	rows, seen, results := []row{}, map[int]bool{}, []any{}
+	rows := []row{}
+	seen := map[int]bool{}
+	results := []any{}
 	for _, e := range entries {
 		if i := e[len(x.Fields)]; !seen[i] {
 			rows, seen[i] = append(rows, m.rows[i]), true
 		}
 	}
 	for i, r := range rows[min(s.Offset, len(rows)):] {
-		if results = append(results, r); i < len(o.Loop) {
+		results = append(results, r)
+		if i < len(o.Loop) {
 			results = append(results, m.apply(o.Loop[i]))
 		}
 	}

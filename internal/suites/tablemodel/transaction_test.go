@@ -76,7 +76,8 @@ func (t *transaction) scan(o op) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if results = append(results, raw(r.JSON)); len(o.Loop) > 0 {
+		results = append(results, raw(r.JSON))
+		if len(o.Loop) > 0 {
 			results, o.Loop = append(results, t.run(o.Loop[0])), o.Loop[1:]
 		}
 	}

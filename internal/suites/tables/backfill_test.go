@@ -33,7 +33,8 @@ var errInterrupted = errors.New("interrupted")
 // failingAfter returns a Runner that runs only n transactions.
 func failingAfter(db *client.DB, n int) table.Runner {
 	return table.Runner{Transact: func(ctx context.Context, f func(txn.Tx) error) error {
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			return errInterrupted
 		}
 		return tabledb.Runner(db).Transact(ctx, f)
@@ -63,7 +64,8 @@ func TestBackfillYieldsToWriters(t *testing.T) {
 		require.ErrorIs(t, users.AddIndex(ctx, failingAfter(db, 1), "by-city"), errInterrupted)
 		steps := 0
 		require.NoError(t, users.AddIndex(ctx, table.Runner{Transact: func(ctx context.Context, f func(txn.Tx) error) error {
-			if steps++; steps != 2 {
+			steps++
+			if steps != 2 {
 				return run.Transact(ctx, f)
 			}
 			return overtaken(db, f, func() { require.NoError(t, put(db, users, user{1, "ann", "Rome"})) })

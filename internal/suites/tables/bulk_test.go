@@ -202,7 +202,9 @@ func TestAnImportIsSequential(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			db, _ := start(t)
 			table := createFromSpec(t, db, name, fmt.Sprintf(indexedSpec, `{"name":"a","fields":["a[]:integer"],"unique":true}`))
-			random, values, owners := rand.New(rand.NewPCG(1, 2)), map[int][]int{}, map[int]int{}
+			random := rand.New(rand.NewPCG(1, 2))
+			values := map[int][]int{}
+			owners := map[int]int{}
 			row := func(id int, a []int) string { return fmt.Sprintf(`{"p":%d,"id":%d,"a":[%d,%d]}`, id%5, id, a[0], a[1]) }
 			for _, resume := range []bool{false, true} {
 				want, refused := make([]bool, 800), make([]bool, 800)
@@ -227,7 +229,9 @@ func TestAnImportIsSequential(t *testing.T) {
 						for _, v := range values[id] {
 							delete(owners, v)
 						}
-						values[id], owners[a[0]], owners[a[1]] = a, id, id
+						values[id] = a
+						owners[a[0]] = id
+						owners[a[1]] = id
 					}
 				}
 				require.NoError(t, l.Close())

@@ -71,7 +71,8 @@ func TestCheckAndRepair(t *testing.T) {
 				users, name := create[user](t, db, byEmail, byCity)
 				require.NoError(t, put(db, users, ann, bob))
 				for id, value := range c.raw {
-					if rawPut(t, db, name, id, value); value == "delete" {
+					rawPut(t, db, name, id, value)
+					if value == "delete" {
 						must(db.Keyspace(name).Delete(ctx, tuple.MustPack(id)))
 					}
 				}

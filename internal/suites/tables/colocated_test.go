@@ -111,7 +111,8 @@ func TestT60RequiredFields(t *testing.T) {
 
 			commits, afterCheck := 0, map[bool]int{false: 2, true: 3}[name == "app:spread"]
 			require.NoError(t, seats.Require(ctx, beforeCommits(db, func(txn.Tx, int) {
-				if commits++; commits >= afterCheck {
+				commits++
+				if commits >= afterCheck {
 					require.Contains(t, insert(`"id":1,"row":1`), "required")
 					require.Contains(t, insert(`"id":5,"row":1`), "required")
 				}

@@ -145,7 +145,8 @@ func randomQuery(rng *rand.Rand) table.Query {
 	}
 	fields := map[string]int{table.Primary: 2, "code": 1, "price": 2, "since": 1}[q.Index]
 	n := rng.IntN(fields + 1)
-	if q.Equal = values()[:n]; n < fields {
+	q.Equal = values()[:n]
+	if n < fields {
 		*pick(rng, &q.From, &q.After, new(any)) = values()[n]
 		*pick(rng, &q.Through, &q.Before, new(any)) = values()[n]
 	}

@@ -59,7 +59,9 @@ func TestT61ReadersSeeEachRecordOnce(t *testing.T) {
 		seed := rand.Uint64()
 		t.Log("seed", seed)
 		rng, m := rand.New(rand.NewPCG(seed, 0)), model{}
-		ks, items, neighbor := createApp(db, tuple.MustPack("ab")), defineItems("app:items"), defineItems("app:a")
+		ks := createApp(db, tuple.MustPack("ab"))
+		items := defineItems("app:items")
+		neighbor := defineItems("app:a")
 		untyped := createColocated(db, items)
 		check(tabledb.Create(ctx, db, neighbor))
 		for range 120 {
@@ -79,7 +81,8 @@ func TestT61ReadersSeeEachRecordOnce(t *testing.T) {
 			for i := range open {
 				q := &open[i]
 				if q.Cursor == "" {
-					if q.Query = randomQuery(rng); i < 4 {
+					q.Query = randomQuery(rng)
+					if i < 4 {
 						q.Query = table.Query{Limit: 1 + i, Reverse: i%2 == 0}
 					}
 					q.rest = m.query(q.Query)
@@ -103,7 +106,8 @@ func TestT61ReadersSeeEachRecordOnce(t *testing.T) {
 		compare()
 		for commits := 1; ; {
 			err := untyped.Partition(ctx, inSmallBatches(interruptedAfter(db, commits)))
-			if compare(); err == nil {
+			compare()
+			if err == nil {
 				break
 			}
 			require.ErrorIs(t, err, errInterrupted)
@@ -167,7 +171,8 @@ func TestT61AMoveIsNoChange(t *testing.T) {
 			}
 			require.Empty(t, specProblems(t, db, seats.Check))
 			for c, err := range watcher.Changes() {
-				if require.NotEqual(t, client.Delete, c.Kind); err != nil {
+				require.NotEqual(t, client.Delete, c.Kind)
+				if err != nil {
 					require.ErrorAs(t, err, new(*client.TimestampUnavailableError))
 					require.ErrorContains(t, err, "has got partitions")
 				}

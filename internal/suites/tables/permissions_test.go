@@ -19,7 +19,9 @@ import (
 func TestCreateWithoutAdmin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type record struct{ ID int }
-		ctx, c, records := t.Context(), locustest.New(t, locustest.Permissions()), table.MustDefine[record]("records", []string{"ID"})
+		ctx := t.Context()
+		c := locustest.New(t, locustest.Permissions())
+		records := table.MustDefine[record]("records", []string{"ID"})
 		var grants []client.Grant
 		for _, name := range records.Keyspaces() {
 			grants = append(grants, client.Grant{Permission: client.PermissionRead, Keyspace: name}, client.Grant{Permission: client.PermissionWrite, Keyspace: name})

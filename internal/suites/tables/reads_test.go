@@ -46,7 +46,8 @@ func (m *meteredReader) Scan(keyspace string, s txn.Span) iter.Seq2[txn.Record, 
 	m.scans++
 	return func(yield func(txn.Record, error) bool) {
 		for record, err := range m.Reader.Scan(keyspace, s) {
-			if m.bytes += len(record.Value); !yield(record, err) {
+			m.bytes += len(record.Value)
+			if !yield(record, err) {
 				return
 			}
 		}

@@ -49,7 +49,8 @@ func TestT47AUniqueValueMoves(t *testing.T) {
 			check(tableclient.Runner(c.DB).Transact(ctx, func(tx txn.Tx) error {
 				return errors.Join(ranks.Delete(tx, []any{id - 1}), ranks.Put(tx, must(ranks.NewRow(fmt.Appendf(nil, `{"id":%d,"rank":1}`, id)))))
 			}))
-			if known.Store(id); id%20 == 0 {
+			known.Store(id)
+			if id%20 == 0 {
 				must(c.DB.Keyspace("ranks").Split(ctx, tuple.MustPack(id)))
 			}
 		}

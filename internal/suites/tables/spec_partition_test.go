@@ -114,7 +114,8 @@ func TestT45WritersBetweenAllStepsOfAddIndex(t *testing.T) {
 func interruptedAfter(db *client.DB, n int) tables.Runner {
 	run := tableclient.Runner(db)
 	run.Transact = func(ctx context.Context, f func(txn.Tx) error) error {
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			return errInterrupted
 		}
 		return tableclient.Runner(db).Transact(ctx, f)

@@ -39,7 +39,8 @@ func do(t *testing.T, db *client.DB, format string, args ...any) (result string)
 	t.Helper()
 	require.NoError(t, tableclient.Runner(db).Transact(ctx, func(tx txn.Tx) error {
 		raw, err := doOp(tx, fmt.Appendf(nil, format, args...))
-		if result = string(raw); err == nil {
+		result = string(raw)
+		if err == nil {
 			return nil
 		}
 		if r, ok := err.(*txops.Refusal); ok { // the transaction commits, to show that a refusal has written nothing

@@ -132,7 +132,9 @@ func TestLongestKeys(t *testing.T) {
 func TestCreate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, _ := start(t)
-		hashed, foreign, bare := newName(), newName(), newName()
+		hashed := newName()
+		foreign := newName()
+		bare := newName()
 		require.NoError(t, db.CreateKeyspace(ctx, hashed, client.KeyspaceOptions{Partition: client.PartitionHash}))
 		require.ErrorContains(t, tabledb.Create(ctx, db, define[user](hashed)), "partitioned by hash")
 		require.NoError(t, db.CreateKeyspace(ctx, hashed+"-indexes", client.KeyspaceOptions{}))
@@ -161,7 +163,8 @@ func (r *renamed) UnmarshalJSON(b []byte) error {
 		Town *string `json:"town"`
 	}
 	err := json.Unmarshal(b, &v)
-	if *r = renamed(v.user); v.Town != nil {
+	*r = renamed(v.user)
+	if v.Town != nil {
 		r.City = *v.Town
 	}
 	return err

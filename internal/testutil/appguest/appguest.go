@@ -20,13 +20,15 @@ func Module(definition string, scripts ...string) []byte {
 	if err := json.Unmarshal([]byte(definition), &app); err != nil {
 		panic(err)
 	}
-	manifest, bodies := "locus 1\napp "+strings.Join(strings.Fields(definition), " ")+"\n", ""
+	manifest := "locus 1\napp " + strings.Join(strings.Fields(definition), " ") + "\n"
+	bodies := ""
 	for _, f := range app.Functions {
 		kind := " procedure"
 		if strings.HasPrefix(f.Name, "view") {
 			kind = " view"
 		}
-		manifest, bodies = manifest+"function "+f.Name+kind+" json\n", bodies+"\x00"
+		manifest = manifest + "function " + f.Name + kind + " json\n"
+		bodies = bodies + "\x00"
 		for _, script := range scripts {
 			if body, ok := strings.CutPrefix(script, f.Name+"="); ok {
 				bodies += body

@@ -25,7 +25,8 @@ func Module(t testing.TB, dir string) []byte {
 	mu.Lock()
 	defer mu.Unlock()
 	if modules[dir] == nil {
-		pkg, file := "github.com/locuskv/locus/"+dir, filepath.Join(t.TempDir(), "guest.wasm")
+		pkg := "github.com/locuskv/locus/" + dir
+		file := filepath.Join(t.TempDir(), "guest.wasm")
 		// A cached result of "go test" depends only on the files and directories that the test process itself opens.
 		for source := range strings.Lines(goCommand(t, "list", "-deps", "-f={{if .Module}}{{.Dir}}{{end}}", pkg)) {
 			_, _ = os.ReadDir(strings.TrimSpace(source))

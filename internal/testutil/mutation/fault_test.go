@@ -33,7 +33,8 @@ func TestDetect(t *testing.T) {
 	shared, err := mutants[0].binary()
 	require.NoError(t, err)
 	for i, c := range cases {
-		if _, err := mutants[i].detect(t.Context()); c.error == "" {
+		_, err := mutants[i].detect(t.Context())
+		if c.error == "" {
 			require.NoError(t, err, c.name)
 		} else {
 			require.ErrorContains(t, err, c.error, c.name)

@@ -40,7 +40,8 @@ func serializable(rest []Transaction, state map[string][]uint64) bool {
 func damage(rng *rand.Rand, t *Transaction) {
 	s := &t.Steps[rng.IntN(len(t.Steps))]
 	s.List = slices.Clone(s.List)
-	switch n := len(s.List); rng.IntN(6) {
+	n := len(s.List)
+	switch rng.IntN(6) {
 	case 0:
 		t.Outcome = Outcome(rng.IntN(3))
 	case 1:

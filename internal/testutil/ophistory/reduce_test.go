@@ -142,7 +142,8 @@ func play(rng *rand.Rand, n int) []Operation {
 		o.Return = at + Instant(rng.IntN(width))
 		if rng.Float64() < lost && o.Input.Kind != Get {
 			o.Output.Unknown, o.Return = true, Never
-			if at += Instant(rng.IntN(2 * n)); rng.IntN(3) == 0 {
+			at += Instant(rng.IntN(2 * n))
+			if rng.IntN(3) == 0 {
 				at = Never
 			}
 		}
@@ -237,7 +238,9 @@ func mutate(rng *rand.Rand, ops []Operation) {
 // are linearizable or not. Without the reduction, most of them take too many steps.
 func TestManyUnknownOutcomes(t *testing.T) {
 	const histories = 30
-	hard, refused, most := 0, 0, 0
+	hard := 0
+	refused := 0
+	most := 0
 	for seed := range histories {
 		rng := rand.New(rand.NewPCG(uint64(seed), 2))
 		ops := play(rng, 300)

@@ -101,6 +101,8 @@ func (s *search) maybeDelete(now searchState, turn int) (bool, searchState) {
 		return false, now
 	}
 	now.deletes++
-	now.value, now.readers, now.unseenDelete = Value{}, 0, true
+	now.value = Value{}
+	now.readers = 0
+	now.unseenDelete = true
 	return true, now
 }

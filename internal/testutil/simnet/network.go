@@ -108,7 +108,9 @@ func (n *Network) Drop(a, b *Host) {
 	defer n.mu.Unlock()
 	for c := range n.conns {
 		if c.host == a && c.peer == b || c.host == b && c.peer == a {
-			c.in.reset, c.in.segments, c.in.size = true, nil, 0
+			c.in.reset = true
+			c.in.segments = nil
+			c.in.size = 0
 			c.in.changed.Broadcast()
 		}
 	}
@@ -125,7 +127,8 @@ func (n *Network) freePort() uint16 {
 		if n.lastPort < firstPort || n.lastPort == lastPort {
 			n.lastPort = firstPort - 1
 		}
-		if n.lastPort++; n.listeners[n.lastPort] == nil && n.packets[n.lastPort] == nil {
+		n.lastPort++
+		if n.listeners[n.lastPort] == nil && n.packets[n.lastPort] == nil {
 			return n.lastPort
 		}
 	}

@@ -229,7 +229,9 @@ func (c *conn) Close() error {
 // close is Close with the network's mutex locked.
 func (c *conn) close() {
 	delete(c.host.n.conns, c)
-	c.in.abandoned, c.in.segments, c.in.size = true, nil, 0
+	c.in.abandoned = true
+	c.in.segments = nil
+	c.in.size = 0
 	c.in.changed.Broadcast()
 	c.out.end()
 }

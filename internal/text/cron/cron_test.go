@@ -145,7 +145,9 @@ func TestAgainstWalk(t *testing.T) {
 		change := changes[int(seed)%len(changes)]
 		zone, err := time.LoadLocation(change[0])
 		require.NoError(t, err)
-		minute, hour, date := randomField(rng, 0, 59), randomField(rng, 0, 23), randomField(rng, 1, 31)
+		minute := randomField(rng, 0, 59)
+		hour := randomField(rng, 0, 23)
+		date := randomField(rng, 1, 31)
 		month, weekday := randomField(rng, 1, 12), randomField(rng, 0, 7)
 		expr := strings.Join([]string{"TZ=" + change[0], minute.text, hour.text, date.text, month.text, weekday.text}, " ")
 		s, err := Parse(expr)
@@ -212,7 +214,9 @@ func randomField(rng *rand.Rand, low, high int) (l listed) {
 		case 2:
 			items, last = append(items, fmt.Sprintf("%d/%d", first, step)), high
 		default:
-			items, first, last = append(items, fmt.Sprintf("*/%d", step)), low, high
+			items = append(items, fmt.Sprintf("*/%d", step))
+			first = low
+			last = high
 		}
 		for v := first; v <= last; v += step {
 			l.values = append(l.values, v)

@@ -153,7 +153,9 @@ func (f field) parseItem(item string) (set, error) {
 	if m == nil {
 		return 0, fmt.Errorf("%q is not a value, a range or a star, with an optional step (5, 1-5, */10)", item)
 	}
-	first, last, step := m[1], m[2], 1
+	first := m[1]
+	last := m[2]
+	step := 1
 	for _, value := range []string{first, last} {
 		if _, ok := f.read(value); !ok && value != "" {
 			return 0, fmt.Errorf("%q is not one of %s", value, f.values)

@@ -195,7 +195,8 @@ const maxExact = 15
 func hasLongInteger(data []byte) bool {
 	digits := 0
 	for _, c := range data {
-		if digits++; c < '0' || c > '9' {
+		digits++
+		if c < '0' || c > '9' {
 			digits = 0
 		}
 		if digits > maxExact {

@@ -36,7 +36,9 @@ func mergeJSON(stored, known, updated []byte) []byte {
 	if bytes.Equal(stored, known) {
 		return updated
 	}
-	s, k, u := ObjectOf(stored), ObjectOf(known), ObjectOf(updated)
+	s := ObjectOf(stored)
+	k := ObjectOf(known)
+	u := ObjectOf(updated)
 	if s == nil || k == nil || u == nil {
 		// The program reads null as its zero value, which it then writes.
 		if string(stored) == "null" || !bytes.Equal(known, updated) {

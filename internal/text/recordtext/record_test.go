@@ -44,7 +44,9 @@ func TestLinesAreShort(t *testing.T) {
 }
 
 func BenchmarkAppend(b *testing.B) {
-	key, value, written := []byte("user/00000001"), []byte(strings.Repeat(`{"name":"a"}`, 8)), hlc.FromTime(time.Now())
+	key := []byte("user/00000001")
+	value := []byte(strings.Repeat(`{"name":"a"}`, 8))
+	written := hlc.FromTime(time.Now())
 	b.SetBytes(int64(len(key) + len(value)))
 	b.ReportAllocs()
 	var line []byte

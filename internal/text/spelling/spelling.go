@@ -5,7 +5,9 @@ package spelling
 // string alignment, a variant of the Damerau-Levenshtein distance). Its time grows with the product of both lengths.
 func Distance(a, b string) int {
 	x, y := []rune(a), []rune(b)
-	before, last, row := make([]int, len(y)+1), make([]int, len(y)+1), make([]int, len(y)+1)
+	before := make([]int, len(y)+1)
+	last := make([]int, len(y)+1)
+	row := make([]int, len(y)+1)
 	for j := range last {
 		last[j] = j
 	}

@@ -66,7 +66,8 @@ func Apply(old *locuspb.Erasure, req *locuspb.EraseRequest, horizon hlc.Timestam
 		rec.EveryMs = *req.EveryMs
 	}
 	if req.Cancel {
-		rec.Running, rec.Barrier = 0, 0
+		rec.Running = 0
+		rec.Barrier = 0
 	}
 	if req.Start {
 		rec.Requested = max(uint64(horizon), rec.Requested, rec.ErasedBefore+1)
@@ -83,9 +84,12 @@ func (t *Tracker) Next(old *locuspb.Erasure, c Cluster) *locuspb.Erasure {
 	case old.Running == 0 && old.EveryMs > 0 && c.Clock >= hlc.Timestamp(old.Requested).AddMillis(old.EveryMs):
 		return Apply(old, &locuspb.EraseRequest{Start: true}, c.Horizon)
 	case old.Running != 0 && old.Barrier == 0 && t.dropsDeleted(old.Running, c):
-		rec.Running, rec.Barrier = uint64(t.listed), uint64(max(t.listed, c.Horizon))
+		rec.Running = uint64(t.listed)
+		rec.Barrier = uint64(max(t.listed, c.Horizon))
 	case old.Barrier != 0 && !slices.ContainsFunc(c.Members, unfinished):
-		rec.ErasedBefore, rec.Running, rec.Barrier = old.Running, 0, 0
+		rec.ErasedBefore = old.Running
+		rec.Running = 0
+		rec.Barrier = 0
 		if old.Requested > old.Running {
 			rec.Running = old.Requested
 		}

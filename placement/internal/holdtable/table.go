@@ -63,9 +63,12 @@ func (t *Table) Delete(id string) {
 	}
 	i, _ := slices.BinarySearchFunc(t.byTime, h, byTime)
 	j, _ := slices.BinarySearchFunc(t.byDeadline, h, byDeadline)
-	t.byTime, t.byDeadline, t.frontier = slices.Delete(t.byTime, i, i+1), slices.Delete(t.byDeadline, j, j+1), nil
+	t.byTime = slices.Delete(t.byTime, i, i+1)
+	t.byDeadline = slices.Delete(t.byDeadline, j, j+1)
+	t.frontier = nil
 	delete(t.byID, id)
-	if t.counts[account(h)]--; t.counts[account(h)] == 0 {
+	t.counts[account(h)]--
+	if t.counts[account(h)] == 0 {
 		delete(t.counts, account(h))
 	}
 }
@@ -93,7 +96,8 @@ func (t *Table) Frontier() []*locuspb.Held {
 			if h.Deadline > last || h.Deadline > lastFirm && !h.Position {
 				t.frontier = append(t.frontier, &locuspb.Held{Timestamp: h.Timestamp, Deadline: h.Deadline, Yields: h.Position})
 			}
-			if last = max(last, h.Deadline); !h.Position {
+			last = max(last, h.Deadline)
+			if !h.Position {
 				lastFirm = max(lastFirm, h.Deadline)
 			}
 		}

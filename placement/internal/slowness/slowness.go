@@ -43,22 +43,27 @@ type history struct{ suspicion, normalRounds, recoveries int }
 
 // Round is called once a second. It returns one store whose verdict should change, or 0. An empty reason means recovery.
 func (j *Judge) Round(nodes []Node) (store uint64, reason string) {
-	c, earlier := newComparison(nodes), j.histories
+	c := newComparison(nodes)
+	earlier := j.histories
 	j.histories = make(map[uint64]history, len(nodes))
 	room := (len(nodes)-1)/2 - lists.Count(nodes, func(n Node) bool { return n.Info.Slow != "" })
 	for _, n := range nodes {
 		h, why := earlier[n.Info.StoreId], cmp.Or(c.slowLinks(n.Info), c.slowDisk(n))
 		if why != "" {
-			h.suspicion, h.normalRounds = min(h.suspicion+1, slowAfter), 0
+			h.suspicion = min(h.suspicion+1, slowAfter)
+			h.normalRounds = 0
 		} else if n.Speed != nil { // a silent node does not look normal either
-			h.suspicion, h.normalRounds = max(h.suspicion-1, 0), h.normalRounds+1
+			h.suspicion = max(h.suspicion-1, 0)
+			h.normalRounds = h.normalRounds + 1
 		}
 		switch slow := n.Info.Slow != ""; {
 		case store != 0:
 		case slow && (room < 0 || h.normalRounds >= recoverAfter<<min(h.recoveries, maxDoublings)):
-			store, h.recoveries = n.Info.StoreId, h.recoveries+1
+			store = n.Info.StoreId
+			h.recoveries = h.recoveries + 1
 		case !slow && room > 0 && why != "" && h.suspicion == slowAfter:
-			store, reason = n.Info.StoreId, why
+			store = n.Info.StoreId
+			reason = why
 		}
 		j.histories[n.Info.StoreId] = h
 	}
@@ -78,19 +83,23 @@ type link struct{ recent, usual time.Duration }
 func newComparison(nodes []Node) *comparison {
 	c := &comparison{nodes: map[uint64]*locuspb.NodeInfo{}, links: map[uint64]map[uint64]link{}}
 	for _, n := range nodes {
-		c.nodes[n.Info.StoreId], c.links[n.Info.StoreId] = n.Info, map[uint64]link{}
+		c.nodes[n.Info.StoreId] = n.Info
+		c.links[n.Info.StoreId] = map[uint64]link{}
 	}
 	for _, n := range nodes {
 		if s := n.Speed.GetSync(); s != nil {
 			c.syncs = append(c.syncs, micros(s.RecentUs))
 		}
 		for _, m := range n.Speed.GetRoundTrips() {
-			a, b, l := n.Info.StoreId, m.StoreId, link{micros(m.RecentUs), micros(m.UsualUs)}
+			a := n.Info.StoreId
+			b := m.StoreId
+			l := link{micros(m.RecentUs), micros(m.UsualUs)}
 			if other, ok := c.links[a][b]; ok {
 				l = link{min(l.recent, other.recent), min(l.usual, other.usual)}
 			}
 			if c.nodes[b] != nil {
-				c.links[a][b], c.links[b][a] = l, l
+				c.links[a][b] = l
+				c.links[b][a] = l
 			}
 		}
 	}
@@ -113,7 +122,8 @@ func (c *comparison) slowDisk(n Node) string {
 	if n.Speed.GetSync() == nil {
 		return ""
 	}
-	own, median := micros(n.Speed.Sync.RecentUs), c.syncs[len(c.syncs)/2]
+	own := micros(n.Speed.Sync.RecentUs)
+	median := c.syncs[len(c.syncs)/2]
 	if !exceeds(n.Info, own, median, max(syncFloor, 3*median)) {
 		return ""
 	}

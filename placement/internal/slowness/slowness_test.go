@@ -49,7 +49,8 @@ func (w *world) node(a int) Node {
 		if w.regions[a] != w.regions[b] {
 			l.UsualUs *= 250
 		}
-		if l.RecentUs = l.UsualUs; w.delay != nil {
+		l.RecentUs = l.UsualUs
+		if w.delay != nil {
 			l.RecentUs += 1000 * w.delay(a, b)
 		}
 		if w.fromBirth {

@@ -395,7 +395,8 @@ type interrupted struct {
 var errInterrupted = errors.New("interrupted")
 
 func (i *interrupted) Apply(b []engine.Batch) error {
-	if i.left--; i.left < 0 {
+	i.left--
+	if i.left < 0 {
 		return errInterrupted
 	}
 	return i.Engine.Apply(b)

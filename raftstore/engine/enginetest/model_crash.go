@@ -99,7 +99,8 @@ func (s *stopping) Limits() engine.Limits {
 }
 
 func (s *stopping) Apply(b []engine.Batch) error {
-	if s.left--; s.left < 0 {
+	s.left--
+	if s.left < 0 {
 		return errors.New("the power is gone")
 	}
 	return s.Engine.Apply(b)

@@ -122,7 +122,8 @@ func (e *Engine) write(t *table) {
 	err := e.base.Load(t.all)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.mu.err = err; err == nil {
+	e.mu.err = err
+	if err == nil {
 		e.tables.Store(&tables{active: e.tables.Load().active})
 	}
 	e.mu.flushEnded.Broadcast()

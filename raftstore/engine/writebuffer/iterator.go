@@ -67,7 +67,8 @@ func (it *iterator) Close() {
 
 // start finds the first record from a key on, or in the span if key is nil. REQUIRES: older is there already.
 func (it *iterator) start(key []byte) {
-	if span := it.o.Span; it.o.Reverse {
+	span := it.o.Span
+	if it.o.Reverse {
 		if key == nil || span.End != nil && bytes.Compare(key, span.End) > 0 {
 			key = span.End
 		}
@@ -110,7 +111,8 @@ func (it *iterator) readOlder() {
 		it.olderRecord = it.older.Record()
 		return
 	}
-	if it.olderRecord.Version = 0; it.older.Err() != nil {
+	it.olderRecord.Version = 0
+	if it.older.Err() != nil {
 		it.node = 0
 	}
 }
@@ -130,12 +132,14 @@ func (it *iterator) findVisible() {
 			}
 			it.onNode, it.onOlder = order <= 0, order >= 0
 		}
-		if it.record.Version = 0; it.onOlder {
+		it.record.Version = 0
+		if it.onOlder {
 			it.record = it.olderRecord
 		}
 		if it.onNode {
 			v, later := it.table.visible(it.node, it.o.Seq)
-			if it.noteLater(later); v != 0 {
+			it.noteLater(later)
+			if v != 0 {
 				it.record = it.table.record(it.node, v)
 			}
 		}

@@ -153,7 +153,8 @@ func (t *table) probe(key []byte, hash uint64) (uint32, *atomic.Uint32) {
 		if n := t.slots[i].Load(); n == 0 || bytes.Equal(t.key(n), key) {
 			return n, &t.slots[i]
 		}
-		if i++; i == size {
+		i++
+		if i == size {
 			i = 0
 		}
 	}
@@ -198,7 +199,8 @@ func (t *table) bytes(e extent) []byte { return t.data[e.start:e.end:e.end] }
 func (t *table) visible(n uint32, seq ids.Seq) (v uint32, later ids.Seq) {
 	for v = t.nodes[n].newest.Load(); t.versions[v].seq > seq; {
 		at := &t.versions[v]
-		if later, v = at.seq, at.older; t.versions[at.jump].seq > seq {
+		later, v = at.seq, at.older
+		if t.versions[at.jump].seq > seq {
 			v = at.jump
 		}
 	}

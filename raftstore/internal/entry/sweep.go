@@ -38,7 +38,9 @@ func (x *Expiries) Join(other Expiries) {
 		*x = Expiries{}
 		return
 	}
-	x.First, x.Quarter, x.Written = min(x.First, other.First), min(x.Quarter, other.Quarter), x.Written+other.Written
+	x.First = min(x.First, other.First)
+	x.Quarter = min(x.Quarter, other.Quarter)
+	x.Written = x.Written + other.Written
 }
 
 // Append appends the encoding of x to dst.

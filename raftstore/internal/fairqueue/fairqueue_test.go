@@ -156,7 +156,8 @@ func TestBusyMachineMakesNoCallerSlow(t *testing.T) {
 	long := 0
 	for !b.IsSlow(callBy(0, "f"), b.now) {
 		b.Evaluated(callBy(0, "f"), b.now, 10*SlowCall, false)
-		if long++; long > remembered/2 {
+		long++
+		if long > remembered/2 {
 			t.Fatalf("after %d long calls in a row, the next one doesn't wait", long)
 		}
 	}

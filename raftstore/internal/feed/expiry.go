@@ -64,7 +64,10 @@ func (p *page) addExpiry(key []byte, at hlc.Timestamp, seq ids.Seq) error {
 		}
 	}
 	c := p.next()
-	c.Key, c.Deleted, c.Timestamp, c.Expires = key, true, uint64(at), uint64(expired.Expires)
+	c.Key = key
+	c.Deleted = true
+	c.Timestamp = uint64(at)
+	c.Expires = uint64(expired.Expires)
 	if p.q.op.Previous {
 		c.Previous = expired.Data
 	}

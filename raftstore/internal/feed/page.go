@@ -177,7 +177,9 @@ func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added
 		return nil, nil
 	}
 	c := p.next()
-	c.Key, c.Deleted, c.Timestamp = key, deleted, uint64(v.Timestamp)
+	c.Key = key
+	c.Deleted = deleted
+	c.Timestamp = uint64(v.Timestamp)
 	if !deleted {
 		c.Value, c.Expires = v.Data, uint64(v.Expires)
 	}
@@ -318,8 +320,11 @@ func (p *page) acquireVersions() (*versions, error) {
 // acquireLocked fills v. It returns false, and takes no hold, if the versions are not kept. REQUIRES: the replica's lock.
 func (p *page) acquireLocked(v *versions, s *State) (kept bool, err error) {
 	q, holds := p.q, p.o.Holds
-	v.State, v.upTo, v.undone = *s, s.Visible, holds.Undone()
-	if p.to = cmp.Or(q.from, s.Applied); q.op.Kind == locuspb.ChangesRequest_CHANGES {
+	v.State = *s
+	v.upTo = s.Visible
+	v.undone = holds.Undone()
+	p.to = cmp.Or(q.from, s.Applied)
+	if q.op.Kind == locuspb.ChangesRequest_CHANGES {
 		p.end(s)
 	} else if q.op.Kind == locuspb.ChangesRequest_BEGIN {
 		// These transactions may yet commit below the beginning. Then they must do so before the watcher is told (rule W2).
@@ -356,10 +361,12 @@ func (p *page) addExisting(v *versions) error {
 		return err
 	}
 	held, pieces, err := p.q.r.Complete(v.State, p.span, v.after, p.to)
-	if p.held = held; err != nil || len(held) == 0 && pieces == nil {
+	p.held = held
+	if err != nil || len(held) == 0 && pieces == nil {
 		return err
 	}
-	if p.changes, p.bytes = nil, 0; len(p.held) > 0 {
+	p.changes, p.bytes = nil, 0
+	if len(p.held) > 0 {
 		return nil
 	}
 	for span, seq := range pieces {

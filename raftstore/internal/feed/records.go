@@ -132,7 +132,10 @@ func (p *page) addKeyRecord(r engine.Record, ts hlc.Timestamp) bool {
 	p.bytes += len(key) + len(r.Value) + ChangeOverhead
 	if keyrecord.IsSaved(key) {
 		c := p.next()
-		c.Key, c.Value, c.Deleted, c.Timestamp = bytes.Clone(key), bytes.Clone(r.Value), r.Deleted, uint64(ts)
+		c.Key = bytes.Clone(key)
+		c.Value = bytes.Clone(r.Value)
+		c.Deleted = r.Deleted
+		c.Timestamp = uint64(ts)
 	}
 	return true
 }

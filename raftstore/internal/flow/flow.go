@@ -177,7 +177,8 @@ func (c *Controller) limiterLocked(d *topology.Descriptor, class Class) ids.Stor
 		if r.Role == topology.Learner {
 			continue
 		}
-		if voters++; !c.stores[r.Store].Stalled {
+		voters++
+		if !c.stores[r.Store].Stalled {
 			stores = append(stores, r.Store)
 		}
 	}

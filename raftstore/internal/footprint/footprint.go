@@ -105,7 +105,9 @@ func Divide(t *locuspb.TransactRequest, anchor keys.Span, rangeEnd func(key []by
 	var in keys.Span // the range of the last part
 	ranges, size := 1, 0
 	for len(items) > 0 {
-		key, n, more := items[0].key, 0, 0
+		key := items[0].key
+		n := 0
+		more := 0
 		for ; n < len(items) && bytes.Equal(items[n].key, key); n++ {
 			more += items[n].bytes()
 		}

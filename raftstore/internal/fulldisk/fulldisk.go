@@ -48,7 +48,9 @@ type Effect struct {
 func (e *Effect) Add(w *entry.DataWrite, old int) {
 	switch {
 	case !w.Delete:
-		e.puts, e.put, e.replaced = e.puts+1, e.put+w.Size(), e.replaced+old
+		e.puts = e.puts + 1
+		e.put = e.put + w.Size()
+		e.replaced = e.replaced + old
 		e.enlargesOrNeverExpiring = e.enlargesOrNeverExpiring || w.Size() > old || w.Expires == 0
 	case old > 0:
 		e.deletes, e.deleted = e.deletes+1, e.deleted+old

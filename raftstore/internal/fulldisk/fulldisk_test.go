@@ -52,7 +52,11 @@ func TestA9KindsOfWrites(t *testing.T) {
 }
 
 func TestA9AllowancesBoundTheVersions(t *testing.T) {
-	const free, size, window = 1 << 30, 1 << 20, 10 * time.Minute
+	const (
+		free   = 1 << 30
+		size   = 1 << 20
+		window = 10 * time.Minute
+	)
 	var a Allowance
 	takeAll := func(k Kind, free int64, now time.Duration) (taken int) {
 		for a.Take(k, size, free, window, now) {

@@ -50,7 +50,8 @@ func (l *Ledger) RaiseTo(total int64, seq ids.Seq) {
 	defer l.mu.Unlock()
 	added, at := group{seq, total - l.dead}, 0
 	for _, g := range l.retained {
-		if added.bytes -= g.bytes; g.seq <= seq {
+		added.bytes -= g.bytes
+		if g.seq <= seq {
 			at++
 		}
 	}

@@ -48,7 +48,9 @@ func (e Eval) readBacklog(f *Follow) *locuspb.ChangesResponse {
 // scanBacklog returns the first changes of a job's backlog in a span. Those that are left are at or above the key end.
 func (e Eval) scanBacklog(job []byte, span keys.Span) (changes []*locuspb.Change, end []byte) {
 	var failed error
-	end, seen, size := span.End, 0, 0
+	end = span.End
+	seen := 0
+	size := 0
 	err := e.Records(keyrecord.Backlog, span, func(r *keyrecord.Record) bool {
 		own := backlog.Owns(job, r)
 		// The records of other jobs count too, but can end a scan only if it has got somewhere.
@@ -96,7 +98,8 @@ func (e Eval) discardBacklog(p *progress) bool {
 	for i := range p.pieces {
 		if piece := &p.pieces[i]; piece.Backlog && piece.Next != nil {
 			changes, end := e.scanBacklog(p.job, keys.Span{Start: piece.Next, End: piece.span.End})
-			if piece.Next = end; bytes.Equal(end, piece.span.End) {
+			piece.Next = end
+			if bytes.Equal(end, piece.span.End) {
 				piece.Next = nil
 			}
 			e.dropBacklog(p.job, changes)

@@ -48,7 +48,8 @@ const maxSamples = 10
 
 // Fail counts a change that has failed.
 func (c *FollowCounts) Fail(key []byte, err error) {
-	if c.Failed++; c.Failed <= maxSamples {
+	c.Failed++
+	if c.Failed <= maxSamples {
 		c.samples = append(c.samples, failedChange{key, err})
 	}
 }
@@ -110,7 +111,8 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 	}
 	if f.Calls != nil {
 		size := e.Size()
-		if out, counts = e.trigger(f.Job, f.Calls, attempt); e.Failure() != nil {
+		out, counts = e.trigger(f.Job, f.Calls, attempt)
+		if e.Failure() != nil {
 			return out, e.Failure()
 		}
 		if passed := out.Taken > f.Calls.Taken && out.Err != ErrLocked; !passed && e.Size() != size {
@@ -233,7 +235,9 @@ func (p *progress) frontier() (f frontier.Frontier) {
 func (p *progress) begin(at hlc.Timestamp, existing, all bool) {
 	for i := range p.pieces {
 		if piece := &p.pieces[i]; piece.Done == 0 || piece.Backlog || all {
-			piece.Done, piece.Next, piece.Backlog = at, nil, false
+			piece.Done = at
+			piece.Next = nil
+			piece.Backlog = false
 			if existing {
 				piece.Next = piece.span.Start
 			}
@@ -247,7 +251,9 @@ func (p *progress) advance(f frontier.Frontier, more FollowCounts) {
 	sum.count(p.pieces)
 	p.pieces = make([]progressPiece, len(f))
 	for i, piece := range f {
-		p.pieces[i].span, p.pieces[i].Done, p.pieces[i].Backlog = piece.Span, piece.Done, piece.Backlog
+		p.pieces[i].span = piece.Span
+		p.pieces[i].Done = piece.Done
+		p.pieces[i].Backlog = piece.Backlog
 		if piece.Existing {
 			p.pieces[i].Next = piece.Span.Start
 		}

@@ -99,7 +99,8 @@ func (e Eval) PassRecords(s *Step, calls []ProcedureCall, ran Ran) (StepResult, 
 	for _, c := range calls[:ran.Calls] {
 		matches := false
 		err := e.Scan(c.Target, func(r Record) bool {
-			if matches = true; s.Filter != nil {
+			matches = true
+			if s.Filter != nil {
 				matches, _ = s.Filter(r.Key, r.Value) // the next Step reports an error
 			}
 			return false

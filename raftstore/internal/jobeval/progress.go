@@ -207,7 +207,8 @@ func skippedID(job []byte) []byte { return append(bytes.Clone(job), "\x00skipped
 // piece. All keys that a piece has counted lie before its next one, also after a split. So the first skipped keys of the
 // whole span have records. The result is the number of bytes written.
 func (e Eval) skip(job []byte, p *progressPiece, key []byte, err error) int {
-	if p.Failed++; p.Failed > api.MaxSkippedKeys {
+	p.Failed++
+	if p.Failed > api.MaxSkippedKeys {
 		return 0
 	}
 	return e.noteSkipped(job, key, err)
@@ -260,7 +261,9 @@ func ReadProgress(v Reader, job []byte, part keys.Span) (Progress, error) {
 	err = cmp.Or(err, failed)
 	out.count(p.pieces)
 	p.fill(part)
-	out.Revision, out.Next, out.Frontier = p.revision, bytes.Clone(p.next()), p.frontier().Within(part)
+	out.Revision = p.revision
+	out.Next = bytes.Clone(p.next())
+	out.Frontier = p.frontier().Within(part)
 	if err == nil && out.Ran != 0 {
 		err = failedRuns(v, job, part, &out)
 	}

@@ -77,7 +77,8 @@ func failedRuns(v Reader, job []byte, span keys.Span, p *Progress) (failed error
 	seen := 0
 	err := v.Records(keyrecord.Task, span, func(rec *keyrecord.Record) bool {
 		task, err := DecodeTask(rec)
-		if failed = err; task.GetError() != nil && bytes.Equal(task.Job, job) {
+		failed = err
+		if task.GetError() != nil && bytes.Equal(task.Job, job) {
 			p.Skipped++
 			p.SkippedKeys = []*locuspb.SkippedKey{{Key: rec.Key, Reason: reasonOf(api.FromProto(task.Error))}}
 		}

@@ -75,7 +75,9 @@ func (p *Pace) expectedKeys() int {
 
 // ReadAhead reads as much of span as the next step is expected to. It drops errors, because the step finds them again.
 func (p *Pace) ReadAhead(from Reader, span keys.Span) {
-	size, n, most := 0, 0, p.expectedKeys()
+	size := 0
+	n := 0
+	most := p.expectedKeys()
 	_ = from.Scan(span, func(rec Record) bool {
 		size, n = size+len(rec.Value), n+1
 		return n < most && size < StepBytes
@@ -332,7 +334,9 @@ func (v *visit) fail(p *progressPiece, key []byte, err error) {
 		return
 	}
 	if v.skips >= v.step.MaxSkipped || Prevented(err) || v.eval.Failure() != nil {
-		v.ended, v.err, v.failed = true, err, key
+		v.ended = true
+		v.err = err
+		v.failed = key
 		return
 	}
 	v.skips++

@@ -76,7 +76,8 @@ func (e Eval) trigger(job []byte, c *Calls, attempt Attempt) (out Followed, coun
 			break
 		}
 		by := Cause{Job: string(job), Depth: change.Depth + 1}
-		if call.Key = change.Key; attempt == nil {
+		call.Key = change.Key
+		if attempt == nil {
 			call.Argument = c.Argument(change)
 		}
 		var made Effects

@@ -229,7 +229,9 @@ func (e Eval) ShowWindow(rec *keyrecord.Record, watermark hlc.Timestamp, ended b
 		return nil
 	}
 	state.Shown, state.Changed = true, false
-	rec.Due, rec.Revision, rec.Body = atMillis(state.FinalMs), rec.Revision+1, storefmt.MustMarshal(state)
+	rec.Due = atMillis(state.FinalMs)
+	rec.Revision = rec.Revision + 1
+	rec.Body = storefmt.MustMarshal(state)
 	e.SetRecord(rec)
 	return nil
 }

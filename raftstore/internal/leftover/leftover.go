@@ -65,7 +65,8 @@ func (s *Survey) Add(key, value []byte) error {
 		}
 		written, err := s.writtenAt(rec)
 		if written <= s.Barrier {
-			s.Until, s.Key = max(s.Until, s.Barrier, rec.Due), rec.Key
+			s.Until = max(s.Until, s.Barrier, rec.Due)
+			s.Key = rec.Key
 			s.Backlog = s.Backlog || rec.Kind == keyrecord.Backlog
 		}
 		return err

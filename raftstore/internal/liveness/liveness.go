@@ -83,7 +83,8 @@ func (t *Tracker) SetPeers(peers []ids.StoreID, rotating bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range peers {
-		if s := t.storeLocked(id); rotating && (!t.rotating || !slices.Contains(t.peers, id)) {
+		s := t.storeLocked(id)
+		if rotating && (!t.rotating || !slices.Contains(t.peers, id)) {
 			s.wanted = true
 		}
 	}
@@ -114,7 +115,8 @@ func (t *Tracker) Tick(now time.Duration, turn bool) (probe []ids.StoreID, unhea
 	}
 	for _, id := range t.peers {
 		if s := t.stores[id]; s.mustReport && s.due != 0 && now >= s.due+t.o.Interval/2 {
-			s.mustReport, unheard = false, append(unheard, uint64(id))
+			s.mustReport = false
+			unheard = append(unheard, uint64(id))
 		}
 	}
 	for _, id := range t.peers {
@@ -132,7 +134,8 @@ func (t *Tracker) takeTurnLocked() {
 	for range t.peers {
 		t.next = (t.next + 1) % len(t.peers)
 		if s := t.stores[t.peers[t.next]]; s.due == 0 {
-			s.wanted, s.mustReport = true, true
+			s.wanted = true
+			s.mustReport = true
 			return
 		}
 	}
@@ -143,7 +146,9 @@ func (t *Tracker) Asked(id ids.StoreID, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.storeLocked(id)
-	s.asked, s.due, s.wanted = now, cmp.Or(s.due, now+s.roundTrip), false
+	s.asked = now
+	s.due = cmp.Or(s.due, now+s.roundTrip)
+	s.wanted = false
 }
 
 // Answered records the round trip of a probe.
@@ -159,9 +164,13 @@ func (t *Tracker) Heard(id ids.StoreID, incarnation uint64, now time.Duration) {
 	defer t.mu.Unlock()
 	s := t.storeLocked(id)
 	s.alive = min(now, t.leadsUntil(s))
-	s.heard, s.due, s.mustReport = now, 0, false
+	s.heard = now
+	s.due = 0
+	s.mustReport = false
 	if incarnation != 0 {
-		s.incarnation, s.alive, s.leads = incarnation, now, true
+		s.incarnation = incarnation
+		s.alive = now
+		s.leads = true
 	}
 }
 
@@ -170,7 +179,8 @@ func (t *Tracker) Promised(id ids.StoreID, promise time.Duration, leads bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.storeLocked(id)
-	s.promise, s.leads = promise, leads
+	s.promise = promise
+	s.leads = leads
 }
 
 // Reported handles another store's report that a store does not answer.
@@ -182,8 +192,10 @@ func (t *Tracker) Reported(id ids.StoreID, now time.Duration) {
 		t.nextSweep = now + t.roundLocked()
 	}
 	for _, peer := range t.peers {
-		if s := t.stores[peer]; sweep || peer == id {
-			s.wanted, s.mustReport = true, s.mustReport && peer != id
+		s := t.stores[peer]
+		if sweep || peer == id {
+			s.wanted = true
+			s.mustReport = s.mustReport && peer != id
 		}
 	}
 }

@@ -28,7 +28,9 @@ func FuzzStep(f *testing.F)      { codectest.Fuzz(f, steps) }
 func TestFollow(t *testing.T) {
 	const left = 7
 	right := &topology.Descriptor{ID: wanting.Peer, Epoch: wanting.Epoch}
-	canceled, outdated, later := wanting, wanting, wanting
+	canceled := wanting
+	outdated := wanting
+	later := wanting
 	canceled.Phase = Canceled
 	outdated.Epoch.Bounds--
 	later.Attempt++

@@ -137,14 +137,18 @@ func (t *Table) ticket() uint64 {
 
 // Acquire queues a request for a key. It replaces an earlier request of the same transaction.
 func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
-	t.now, r.since, r.arrived = now, now, t.ticket()
+	t.now = now
+	r.since = now
+	r.arrived = t.ticket()
 	switch old := t.find(key, r.ID); {
 	case old == nil:
 	case old.Run > r.Run:
 		r.Done(Declined, 0)
 		return
 	case old.Run == r.Run && old.read && (r.Shared || len(old.queue.holders) == 1):
-		old.Shared, old.renewed, old.Gone = old.Shared && r.Shared, now, r.Gone
+		old.Shared = old.Shared && r.Shared
+		old.renewed = now
+		old.Gone = r.Gone
 		r.Done(Granted, 0)
 		return
 	default:
@@ -164,7 +168,9 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 	if t.byTxn == nil {
 		t.byTxn = make(map[ID][]*Request)
 	}
-	r.queue, q.waiting, t.byTxn[r.ID] = q, append(q.waiting, r), append(t.byTxn[r.ID], r)
+	r.queue = q
+	q.waiting = append(q.waiting, r)
+	t.byTxn[r.ID] = append(t.byTxn[r.ID], r)
 	t.await(q)
 }
 
@@ -172,18 +178,25 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 // declines any other request.
 func (t *Table) Confirm(key []byte, r *Request, now time.Duration) {
 	old := t.find(key, r.ID)
-	if t.now = now; old == nil || old.Run != r.Run || !old.read || !old.Early {
+	t.now = now
+	if old == nil || old.Run != r.Run || !old.read || !old.Early {
 		r.Done(Declined, 0)
 		return
 	}
-	old.Early, old.read, old.confirming = false, false, true
-	old.since, old.Wait, old.Gone, old.Done = now, r.Wait, r.Gone, r.Done
+	old.Early = false
+	old.read = false
+	old.confirming = true
+	old.since = now
+	old.Wait = r.Wait
+	old.Gone = r.Gone
+	old.Done = r.Done
 	t.await(old.queue)
 }
 
 // await counts a request of a queue that has to be answered.
 func (t *Table) await(q *queue) {
-	if t.waiters++; !q.active {
+	t.waiters++
+	if !q.active {
 		q.active, t.active = true, append(t.active, q)
 	}
 }
@@ -194,7 +207,8 @@ type Settled func(key string, early bool) bool
 // Advance ends expired reservations, grants the next ones and answers requests. Unless the table is empty, Advance has to
 // be called again by the time that it returns.
 func (t *Table) Advance(now time.Duration, settled Settled) (next time.Duration) {
-	if t.now = now; now >= t.nextExpiry {
+	t.now = now
+	if now >= t.nextExpiry {
 		t.nextExpiry = now + expiryPeriod
 		t.loseIf(func(r *Request) bool { return r.expired(now) })
 	}
@@ -226,7 +240,9 @@ func (t *Table) serve(q *queue, settled Settled) {
 				t.lose(q.holders[0])
 			}
 		}
-		r.granted, q.waiting, q.holders = t.ticket(), without(q.waiting, r), append(q.holders, r)
+		r.granted = t.ticket()
+		q.waiting = without(q.waiting, r)
+		q.holders = append(q.holders, r)
 		if len(q.holders) > 1 && !(r.Shared && q.holders[0].Shared) {
 			invariant.Fail("an exclusive reservation is one of %d on its key (T17)", len(q.holders))
 		}
@@ -237,7 +253,9 @@ func (t *Table) serve(q *queue, settled Settled) {
 				t.account.Granted.Add(1)
 			}
 			t.answer(r, Granted)
-			r.read, r.since, r.renewed = true, t.now, t.now
+			r.read = true
+			r.since = t.now
+			r.renewed = t.now
 		}
 	}
 }

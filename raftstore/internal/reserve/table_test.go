@@ -81,7 +81,8 @@ func TestNoDeadlock(t *testing.T) {
 		for len(runs) > 0 {
 			require.True(t, slices.ContainsFunc(runs, func(r *run) bool { return !r.waiting }), "seed %d", seed)
 			r := runs[rng.IntN(len(runs))]
-			switch key := rng.IntN(4); {
+			key := rng.IntN(4)
+			switch {
 			case r.waiting:
 			case r.asked == 3:
 				tables[0].Committed(r.ID)

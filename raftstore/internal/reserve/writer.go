@@ -41,7 +41,8 @@ func (t *Table) Blocks(key []byte, w *Writer) bool {
 // Wait notes that a writer waits for a key. Later holders do not read the key before it has resumed.
 // REQUIRES: Blocks(key, w).
 func (t *Table) Wait(key []byte, w *Writer, now time.Duration) {
-	if t.now = now; w.arrived == 0 {
+	t.now = now
+	if w.arrived == 0 {
 		w.arrived, w.since = t.ticket(), now
 	}
 	w.queue = t.queueOf(key)

@@ -120,7 +120,8 @@ func DecodeHistory(b []byte) (*History, error) {
 func (h *History) Add(ts hlc.Timestamp, seq ids.Seq) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.mu.added++; h.mu.added%sampleEvery != 0 {
+	h.mu.added++
+	if h.mu.added%sampleEvery != 0 {
 		return
 	}
 	if n := len(h.mu.samples); n > 0 && (ts < h.mu.samples[n-1].ts || seq <= h.mu.samples[n-1].seq) {

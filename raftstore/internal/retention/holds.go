@@ -123,7 +123,8 @@ func (h *Holds) Release(seq ids.Seq) {
 	if seq < h.discard {
 		invariant.Fail("the discard sequence %d has passed a reader at %d (C8)", h.discard, seq)
 	}
-	if h.readers[seq]--; h.readers[seq] == 0 {
+	h.readers[seq]--
+	if h.readers[seq] == 0 {
 		delete(h.readers, seq)
 	}
 }
@@ -274,7 +275,8 @@ func (h *Holds) Active(now hlc.Timestamp) (n int, oldest hlc.Timestamp) {
 		if now >= p.Deadline {
 			continue
 		}
-		if n++; oldest == 0 || p.Timestamp < oldest {
+		n++
+		if oldest == 0 || p.Timestamp < oldest {
 			oldest = p.Timestamp
 		}
 	}

@@ -68,7 +68,8 @@ func (g *Groups[K]) Put(id ids.RangeID, groups ...K) {
 	}
 	for _, name := range g.of[id] {
 		members := ordered.AsMap(g.members[name])
-		if members.Delete(id); members.Len() == 0 {
+		members.Delete(id)
+		if members.Len() == 0 {
 			delete(g.members, name)
 			g.names = slices.DeleteFunc(g.names, func(other K) bool { return other == name })
 		}
@@ -136,7 +137,8 @@ func (a *Agenda) Put(id ids.RangeID, at hlc.Timestamp) {
 		})
 	}
 	ordered.AsSet(a.byTime).Delete(appointment{a.at[id], id})
-	if delete(a.at, id); at != 0 {
+	delete(a.at, id)
+	if at != 0 {
 		a.at[id] = at
 		ordered.AsSet(a.byTime).Set(appointment{at, id})
 	}

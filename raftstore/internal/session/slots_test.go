@@ -48,7 +48,9 @@ func TestTheVersionsOfAKeyAreBounded(t *testing.T) {
 }
 
 func TestASessionEndsAndBeginsInOneEntry(t *testing.T) {
-	e, table, id := engine.NewMemory(engine.Limits{}), newTable(Limits{}), ID{1}
+	e := engine.NewMemory(engine.Limits{})
+	table := newTable(Limits{})
+	id := ID{1}
 	apply(t, e, 1, table.Record(id, 0, &Delta{Floor: 1, Results: []Result{{Number: 1}}}))
 	dropped := table.Drop(nil, id)
 	apply(t, e, 2, append(dropped, table.Record(id, 1, &Delta{Floor: 2, Results: []Result{{Number: 2}}})...))
@@ -59,8 +61,12 @@ func TestASessionEndsAndBeginsInOneEntry(t *testing.T) {
 
 // No result is lost when the lease moves between this release and one that writes each record at its entry's base.
 func TestLeaseholdersOfBothReleasesKeepAllResults(t *testing.T) {
-	e, table, id := engine.NewMemory(engine.Limits{}), newTable(Limits{}), ID{1}
-	rng, floor, earlier := rand.New(rand.NewPCG(1, 2)), uint64(1), false
+	e := engine.NewMemory(engine.Limits{})
+	table := newTable(Limits{})
+	id := ID{1}
+	rng := rand.New(rand.NewPCG(1, 2))
+	floor := uint64(1)
+	earlier := false
 	for base := range uint64(1000) {
 		number := base + 1
 		if rng.IntN(3) == 0 {

@@ -418,7 +418,8 @@ func (t *Table) drop(writes []entry.LocalWrite, s *session) []entry.LocalWrite {
 		writes = append(writes, entry.LocalWrite{Suffix: suffix(s.id, ref.slot)})
 	}
 	t.count(s, -s.size())
-	if s.pool.sessions--; s.pool.sessions == 0 {
+	s.pool.sessions--
+	if s.pool.sessions == 0 {
 		delete(t.pools, s.id.pool())
 	}
 	s.part.records -= len(s.records)

@@ -96,7 +96,9 @@ func (d *Detector) update(r *Report, wait, passed time.Duration) {
 		if !was {
 			r.Count, r.Last = r.Count+1, 0
 		}
-		r.Total, r.Last, r.Ago = r.Total+wait-r.Last, wait, 0
+		r.Total = r.Total + wait - r.Last
+		r.Last = wait
+		r.Ago = 0
 	}
 	d.mu.Unlock()
 	switch {

@@ -153,7 +153,8 @@ func (a *AppliedState) Encode() []byte {
 		return out
 	}
 	out[0] = AppliedExpiries
-	if out = a.Expiries.Append(out); a.Swept {
+	out = a.Expiries.Append(out)
+	if a.Swept {
 		out = append(out, 1)
 	} else {
 		out = append(out, 0)
@@ -184,7 +185,8 @@ func DecodeApplied(b []byte) (AppliedState, error) {
 	if format >= AppliedExpiries {
 		a.Expiries = d.Expiries()
 		swept := d.Byte()
-		if a.Swept = swept == 1; swept > 1 || format == AppliedExpiries && !a.NeedsExpiry() {
+		a.Swept = swept == 1
+		if swept > 1 || format == AppliedExpiries && !a.NeedsExpiry() {
 			d.Fail()
 		}
 	}

@@ -26,7 +26,10 @@ var decoders = []codectest.Decoder{
 	{Name: "applied state", Samples: func() [][]byte {
 		a := AppliedState{Index: 1, Term: 2, Count: 3, TS: 4, Closed: 5, Bytes: 6, Records: 1 << 60}
 		swept := a
-		swept.Swept, swept.Expiries.First, swept.Expiries.Quarter, swept.Expiries.Written = true, 7, 8, 9
+		swept.Swept = true
+		swept.Expiries.First = 7
+		swept.Expiries.Quarter = 8
+		swept.Expiries.Written = 9
 		frozen := a
 		frozen.Merge = merge.State{Phase: merge.Frozen, Peer: 300, Epoch: topology.Epoch{Conf: 2, Bounds: 3}, Attempt: 4}
 		return [][]byte{a.Encode(), swept.Encode(), frozen.Encode(), (&AppliedState{}).Encode()}

@@ -38,7 +38,8 @@ func (x *Index) Found(key []byte, bytes int, expires hlc.Timestamp) {
 	if s == nil {
 		return
 	}
-	if s.bytes += uint64(bytes); expires == 0 {
+	s.bytes += uint64(bytes)
+	if expires == 0 {
 		return
 	}
 	distance := expires - min(expires, s.began)
@@ -57,7 +58,10 @@ func (x *Index) EndScan() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if s := x.scan; s != nil {
-		x.unlisted, x.quarter, x.written, x.scan = s.unlisted, s.quarter(), x.written-s.written, nil
+		x.unlisted = s.unlisted
+		x.quarter = s.quarter()
+		x.written = x.written - s.written
+		x.scan = nil
 	}
 }
 

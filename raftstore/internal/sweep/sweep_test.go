@@ -42,7 +42,8 @@ func TestNoRecordIsForgotten(t *testing.T) {
 			x.Found([]byte(key), 1, view[key])
 		}
 		x.EndScan()
-		if write(); rng.IntN(2) == 0 {
+		write()
+		if rng.IntN(2) == 0 {
 			state := x.State()
 			x.Close()
 			require.Zero(t, b.bytes.Load())

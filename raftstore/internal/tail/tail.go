@@ -111,7 +111,8 @@ func (t *Tail[W]) Read(from, upTo hlc.Timestamp) (entries []Entry, to hlc.Timest
 	if t.closed || from < t.base || from > t.last {
 		return nil, 0, false
 	}
-	if to = t.last; upTo != 0 {
+	to = t.last
+	if upTo != 0 {
 		to = max(from, min(to, upTo))
 	}
 	above := func(ts hlc.Timestamp) int {

@@ -64,7 +64,8 @@ func TestAgainstLists(t *testing.T) {
 			woke(tail.Add(e), func(w int) bool {
 				return slices.ContainsFunc(e.Data, func(d entry.DataWrite) bool { return waiting[w].Contains(d.Key) })
 			})
-			if last = e.TS; len(e.Data) > 0 {
+			last = e.TS
+			if len(e.Data) > 0 {
 				all = append(all[max(0, len(all)-50):], e)
 			}
 			require.LessOrEqual(t, budget.bytes.Load(), budget.Each)

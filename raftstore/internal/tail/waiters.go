@@ -66,7 +66,9 @@ func (ws *waiters[W]) takeFor(writes []entry.DataWrite) (out []W) {
 			groups, found := ws.byPrefix[string(key[:l.length])], len(out)
 			for _, g := range groups {
 				if g.span.Contains(key) {
-					out, ws.count, g.waiters = append(out, g.waiters...), ws.count-len(g.waiters), nil
+					out = append(out, g.waiters...)
+					ws.count = ws.count - len(g.waiters)
+					g.waiters = nil
 				}
 			}
 			if len(out) > found {

@@ -153,7 +153,8 @@ func (q *Queue) pop() func() {
 	}
 	step := q.mu.steps[q.mu.next]
 	q.mu.steps[q.mu.next] = nil
-	if q.mu.next++; q.mu.next == len(q.mu.steps) {
+	q.mu.next++
+	if q.mu.next == len(q.mu.steps) {
 		q.mu.steps, q.mu.next = q.mu.steps[:0], 0 // the array is used again
 	}
 	return step

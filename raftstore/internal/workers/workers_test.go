@@ -112,7 +112,9 @@ func TestQueueReusesItsMemory(t *testing.T) {
 func TestCloseWaitsForHandedSteps(t *testing.T) {
 	g := Start(1)
 	q := g.NewQueue()
-	started, release, closed := make(chan bool), make(chan bool), make(chan bool)
+	started := make(chan bool)
+	release := make(chan bool)
+	closed := make(chan bool)
 	go q.Hand(func() { close(started); <-release })
 	<-started
 	go func() { g.Close(); close(closed) }()

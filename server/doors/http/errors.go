@@ -147,12 +147,15 @@ func failureOf(err error) failure {
 		body.ExpiredMs = expired.For.Milliseconds()
 	}
 	if f := (*client.FunctionError)(nil); errors.As(err, &f) {
-		if body.FunctionCode = f.Code; json.Valid([]byte(f.Data)) {
+		body.FunctionCode = f.Code
+		if json.Valid([]byte(f.Data)) {
 			body.Data = json.RawMessage(f.Data)
 		}
 	}
 	if denied, ok := errors.AsType[*client.DeniedError](err); ok && denied.Needs.Permission != "" {
-		body.User, body.Needs, body.Command = denied.User, denied.Needs.String(), denied.Needs.Command(denied.User)
+		body.User = denied.User
+		body.Needs = denied.Needs.String()
+		body.Command = denied.Needs.Command(denied.User)
 	}
 	return body
 }

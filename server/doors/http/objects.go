@@ -67,7 +67,8 @@ func newObject(path string, value json.RawMessage, err *error) *object {
 		if o.fields[name.Str] != nil {
 			o.fail("the field %.64q is given twice", name.Str)
 		}
-		if o.fields[name.Str] = []byte(field.Raw); len(o.fields) > maxFields {
+		o.fields[name.Str] = []byte(field.Raw)
+		if len(o.fields) > maxFields {
 			o.fail("there are too many fields")
 		}
 		return *err == nil

@@ -61,7 +61,8 @@ func sourceOf(ctx context.Context, db *client.DB, name string, o *object, outer 
 	if scope.Prefix == nil && !scope.Colocated && strings.HasPrefix(name, outer.Keyspace+":") && !o.has(spanFields...) {
 		scope.Prefix = outer.Prefix
 	}
-	if o.refuse(err); scope.Prefix != nil { // other bounds are left over and refused
+	o.refuse(err)
+	if scope.Prefix != nil { // other bounds are left over and refused
 		return db.Keyspace(scope.Keyspace).Prefix(scope.Prefix), scope
 	}
 	return spanOf(db.Keyspace(scope.Keyspace), o), scope

@@ -244,7 +244,8 @@ func listDeadLetters(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 		job := inventory.Job{ID: l.ID, Deliveries: l.Deliveries, Reason: l.Reason, Died: l.Died.UTC()}
 		out.part = append(appendJSON(out.part, job.With(l.Payload)), '\n')
 		out.send(partBytes)
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			break
 		}
 	}

@@ -54,7 +54,8 @@ func (s *streams) begin(ctx context.Context, user string, by share.Claimant, wat
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.mu.open, &cancel)
-		if s.mu.byUser[user]--; s.mu.byUser[user] == 0 {
+		s.mu.byUser[user]--
+		if s.mu.byUser[user] == 0 {
 			delete(s.mu.byUser, user)
 		}
 	}, nil

@@ -34,7 +34,8 @@ func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) 
 			if out == nil {
 				out = beginEvents(w, r)
 			}
-			switch id := fmt.Sprintf(stateID, m.GetTimestamp(), m.GetDigest()); {
+			id := fmt.Sprintf(stateID, m.GetTimestamp(), m.GetDigest())
+			switch {
 			case m.GetError() != nil:
 				out.add("error", id, failureWithStatus(api.FromProto(m.Error)))
 			case m.GetResult() == nil:

@@ -85,7 +85,9 @@ func (d *Door) onTable(parse tableOperation) operation {
 func (d *Door) onTableAt(parse func(*parameters) tables.Query, read func(context.Context, tableRequest, tables.Query, client.Timestamp) (any, error)) operation {
 	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 		return d.onTable(func(p *parameters) func(context.Context, tableRequest) (any, error) {
-			q, at, snapshot := parse(p), timeOf(r.Context(), db, p, "at"), p.flag("snapshot")
+			q := parse(p)
+			at := timeOf(r.Context(), db, p, "at")
+			snapshot := p.flag("snapshot")
 			return func(ctx context.Context, r tableRequest) (_ any, err error) {
 				if snapshot && at == 0 {
 					if at, err = tableclient.Fresh(ctx, db, r.table, q); err != nil {
@@ -351,7 +353,8 @@ func surveyTable(survey func(*tables.Table, context.Context, tables.Runner, func
 		return func(ctx context.Context, r tableRequest) (any, error) {
 			count, listed := 0, []tables.Problem{}
 			err := survey(r.table, idempotency.Without(ctx), tableclient.Runner(r.db), func(p tables.Problem) {
-				if count++; count <= maxProblems {
+				count++
+				if count <= maxProblems {
 					listed = append(listed, p)
 				}
 			})

@@ -126,7 +126,8 @@ func spanTestOf(o *object, ks *client.Keyspace) check {
 		}
 		n := 0
 		for _, err := range tx.Scan(span, client.KeysOnly(), client.Limit(count+1)) {
-			if n++; err != nil {
+			n++
+			if err != nil {
 				return false, err
 			}
 		}
@@ -139,12 +140,14 @@ func spanTestOf(o *object, ks *client.Keyspace) check {
 func unchanged(ctx context.Context, tx *client.Tx, ks *client.Keyspace, span client.Span, since client.Timestamp) (bool, error) {
 	n := 0
 	for item, err := range tx.Scan(span, client.KeysOnly()) {
-		if n++; err != nil || item.Timestamp > since {
+		n++
+		if err != nil || item.Timestamp > since {
 			return false, err
 		}
 	}
 	for _, err := range ks.Scan(ctx, span, client.KeysOnly(), client.AtTimestamp(since), client.Limit(n+1)) {
-		if n--; err != nil {
+		n--
+		if err != nil {
 			return false, err
 		}
 	}

@@ -87,7 +87,8 @@ type dryOutcome struct {
 func dryOutcomeOf(v verdict) dryOutcome {
 	o := dryOutcome{Succeeded: v.Succeeded, Digests: make([]string, len(v.Results))}
 	for i, r := range v.Results {
-		if o.Digests[i] = r.digest; r.refused == nil {
+		o.Digests[i] = r.digest
+		if r.refused == nil {
 			continue
 		}
 		if o.Refusals == nil {

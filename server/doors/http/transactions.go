@@ -129,7 +129,9 @@ func (t transaction) commit(ctx context.Context, db *client.DB, read *reads) (v 
 	if record := t.loneGet(ctx, db); record != nil {
 		return verdict{Succeeded: true, Results: []result{{JSON: record}}}, 0, read.count(client.Item{Value: record})
 	}
-	steps, home, plain := slices.Concat(t.then, t.otherwise), db.Keyspace("default").Key(nil), idempotency.Without(ctx)
+	steps := slices.Concat(t.then, t.otherwise)
+	home := db.Keyspace("default").Key(nil)
+	plain := idempotency.Without(ctx)
 	switch i := slices.IndexFunc(steps, step.mayWrite); {
 	case i < 0 || idempotency.From(ctx) == nil:
 		ctx = plain // a read is safe to repeat, and needs no home

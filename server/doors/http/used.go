@@ -56,7 +56,9 @@ func (u *usedIDs) claim(id client.RequestID, user string, write [][]byte) (done 
 		return func(error) {}, nil
 	}
 	if len(u.mu.young) >= u.limit || time.Since(u.mu.since) > usedTime {
-		u.mu.old, u.mu.young, u.mu.since = u.mu.young, map[client.RequestID]use{}, time.Now()
+		u.mu.old = u.mu.young
+		u.mu.young = map[client.RequestID]use{}
+		u.mu.since = time.Now()
 	}
 	u.mu.young[id] = use{sum, user}
 	return func(err error) {

@@ -19,7 +19,8 @@ func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request, o *ob
 	if err := o.end(); err != nil {
 		return err
 	}
-	read, results := d.readsOf(r), make([]result, len(steps))
+	read := d.readsOf(r)
+	results := make([]result, len(steps))
 	defer read.release()
 	run := func(tx *client.ReadTx) (err error) {
 		for i, n := 0, 0; i < len(steps) && err == nil; i += n {

@@ -34,7 +34,9 @@ const (
 func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	p := parametersOf(r)
 	scope, err := scopeOf(r.Context(), db, r.PathValue("keyspace"), p)
-	ks, opts, tuples := db.Keyspace(scope.Keyspace), watchOptionsOf(db, p, r, scope), p.flag("tuple_keys")
+	ks := db.Keyspace(scope.Keyspace)
+	opts := watchOptionsOf(db, p, r, scope)
+	tuples := p.flag("tuple_keys")
 	span := ks.Prefix(scope.Prefix)
 	if scope.Prefix == nil { // beside a partition, other bounds are left over and refused
 		span = watchedSpan(ks, p)
@@ -47,7 +49,9 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 		if err != nil {
 			return nil, err
 		}
-		out, changes, done := beginEvents(w, r), make(chan change), make(chan struct{})
+		out := beginEvents(w, r)
+		changes := make(chan change)
+		done := make(chan struct{})
 		// Without an id before the first change, a client that reconnects early would miss the changes in between.
 		out.add("start", idOf(watcher), struct{}{})
 		var helper sync.WaitGroup

@@ -43,7 +43,8 @@ func readAnswer(in *bufio.Reader) (string, error) {
 	}
 	for range n {
 		element, err := readAnswer(in)
-		if line += element; err != nil {
+		line += element
+		if err != nil {
 			return line, err
 		}
 	}

@@ -121,7 +121,11 @@ func TestReadersSeeWholeWrites(t *testing.T) {
 func TestBank(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, address := serve(t, spread, redisdoor.Options{})
-		const accounts, clients, transfers = 6, 4, 20
+		const (
+			accounts  = 6
+			clients   = 4
+			transfers = 20
+		)
 		names := each(accounts, "account%d")
 		c := dial(t, "tcp", address)
 		require.Equal(t, "+OK\r\n", c.do("MSET "+strings.Join(each(accounts, "account%d 1000"), " ")))

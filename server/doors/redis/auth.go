@@ -55,7 +55,8 @@ func (c *conn) admit(a admission) error {
 		p.delayed = 0 // it may have been that of earlier pipelines
 		err = c.admitOrWait()
 	}
-	if p.overLimit = nil; isRateLimit(err) {
+	p.overLimit = nil
+	if isRateLimit(err) {
 		p.overLimit, p.overLimitAt = errorOf(err), time.Now()
 	}
 	return err

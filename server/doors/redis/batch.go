@@ -68,7 +68,9 @@ func (b *batch) join(next batched) bool {
 func (b *batch) take() (commands []batched) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	commands, b.commands, b.closed = b.commands, nil, true
+	commands = b.commands
+	b.commands = nil
+	b.closed = true
 	return commands
 }
 

@@ -148,7 +148,8 @@ func TestEveryPipelinedSetIsAChange(t *testing.T) {
 		changes := 0
 		for change, err := range w.Changes() {
 			require.NoError(t, err)
-			if changes++; string(change.Value) == "99" {
+			changes++
+			if string(change.Value) == "99" {
 				break
 			}
 		}

@@ -35,7 +35,9 @@ func TestSentAnswersAreFreed(t *testing.T) {
 		c := dial(t, "tcp", address)
 		c.send(bulk("SET", "a", strings.Repeat("v", 500<<10)))
 		require.Equal(t, "+OK\r\n", c.answer())
-		before, free, text := heap(), d.Free(), ""
+		before := heap()
+		free := d.Free()
+		text := ""
 		for i := range 16 {
 			text += bulk("MGET", "a", "a", "a", "a", "a", "a", "a", "a", "none"+strconv.Itoa(i)) // 64 MB in sum
 		}

@@ -252,7 +252,8 @@ func (c *conn) handle(cmd command) bool {
 		c.memory.release(p.cost)
 		p.cost = 0
 	}
-	if c.joinBacklog(); c.stopping.Load() {
+	c.joinBacklog()
+	if c.stopping.Load() {
 		c.endsPipeline() // before the answer, after which a busy client would send its next pipeline at once
 	}
 	c.answers <- p
@@ -354,7 +355,8 @@ func (c *conn) begin(p *pending, k *redis.Command, args [][]byte) {
 		if *lane != nil && *lane != p {
 			before = append(before, *lane)
 		}
-		if *lane = p; alone {
+		*lane = p
+		if alone {
 			*lane = nil // p ends before the next command is read
 		}
 	}

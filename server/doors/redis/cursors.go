@@ -51,7 +51,9 @@ func (c *cursors) add(user string, at cursor) uint64 {
 		c.tables[user] = t
 	}
 	if len(t.young) >= maxCursors || time.Since(t.since) > cursorTime {
-		t.old, t.young, t.since = t.young, map[uint64]cursor{}, time.Now()
+		t.old = t.young
+		t.young = map[uint64]cursor{}
+		t.since = time.Now()
 	}
 	id := 1 + rand.Uint64N(1<<53-1)
 	t.young[id] = at

@@ -59,7 +59,8 @@ func (c *conn) callFunction(args [][]byte, a *redis.Answer, readOnly bool) error
 func argumentOf(args [][]byte) json.RawMessage {
 	values := make([]json.RawMessage, len(args))
 	for i, arg := range args {
-		if values[i] = arg; !json.Valid(arg) {
+		values[i] = arg
+		if !json.Valid(arg) {
 			values[i], _ = json.Marshal(string(arg)) // a text can't fail
 		}
 	}

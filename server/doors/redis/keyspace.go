@@ -50,7 +50,8 @@ func listKeys(c *conn, args [][]byte, a *redis.Answer) error {
 			continue
 		}
 		n++
-		if list.Bulk(key); len(list.Bytes) > maxListed {
+		list.Bulk(key)
+		if len(list.Bytes) > maxListed {
 			return errLongList
 		}
 		if err := held.growBytes(int64(cap(list.Bytes))); err != nil {

@@ -27,7 +27,9 @@ func (c *conn) become(caller doors.Caller) error {
 		c.owner = by.Owner
 		c.memory.account.Move(by)
 	}
-	c.caller, c.pipeline.noAuth, c.pipeline.overLimit = caller, nil, nil
+	c.caller = caller
+	c.pipeline.noAuth = nil
+	c.pipeline.overLimit = nil
 	return nil
 }
 

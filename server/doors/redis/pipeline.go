@@ -59,7 +59,8 @@ func (c *conn) awaitCommand() error {
 // endsPipeline reports whether the command that was read last is the last of its pipeline. It may wait for quietTime.
 func (c *conn) endsPipeline() bool {
 	p := &c.pipeline
-	if c.joinBacklog(); p.open && c.in.in.Buffered() == 0 {
+	c.joinBacklog()
+	if p.open && c.in.in.Buffered() == 0 {
 		p.idle = time.Now()
 		p.open = c.src.received-p.drained >= shortBytes && c.peek(untilQuiet) == nil
 	}

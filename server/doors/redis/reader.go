@@ -127,7 +127,8 @@ func (r *reader) bulks(n int) (c command, err error) {
 			return c, err
 		}
 	}
-	if err = r.reserve(&c, commandOverhead); c.refused != nil {
+	err = r.reserve(&c, commandOverhead)
+	if c.refused != nil {
 		c.name = redis.Lower(name)
 	}
 	return c, err
@@ -216,7 +217,8 @@ func (r *reader) inline() (c command, err error) {
 		return c, errBrowser
 	}
 	c.args = args
-	if err = r.reserve(&c, int64(len(line)+len(args)*argumentOverhead)+commandOverhead); c.refused != nil && len(args[0]) <= maxCommandName {
+	err = r.reserve(&c, int64(len(line)+len(args)*argumentOverhead)+commandOverhead)
+	if c.refused != nil && len(args[0]) <= maxCommandName {
 		c.name = redis.Lower(args[0])
 	}
 	return c, err

@@ -52,7 +52,9 @@ func (g *gate) Admit() (err error) {
 	if wait := time.Until(g.next); wait > 0 {
 		return &client.RateLimitError{RetryAfter: wait}
 	}
-	err, g.once, g.next = g.once, nil, time.Now().Add(g.interval)
+	err = g.once
+	g.once = nil
+	g.next = time.Now().Add(g.interval)
 	return err
 }
 

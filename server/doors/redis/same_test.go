@@ -581,7 +581,8 @@ func TestSameProtocol(t *testing.T) {
 				answers := ""
 				for {
 					a, err := readAnswer(c.in)
-					if answers += a; err != nil {
+					answers += a
+					if err != nil {
 						answers += "closed"
 						break
 					}

@@ -86,7 +86,9 @@ func exec(c *conn, _ [][]byte, a *redis.Answer) error {
 	if c.queued == nil {
 		return redis.Error(fmt.Sprintf(errNoMulti, "EXEC"))
 	}
-	t, watched, unguarded := c.queued, c.watched, c.missed.failed
+	t := c.queued
+	watched := c.watched
+	unguarded := c.missed.failed
 	defer c.memory.release(t.cost)
 	c.queued = nil
 	c.forget()

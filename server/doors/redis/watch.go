@@ -155,5 +155,7 @@ func unwatch(c *conn, _ [][]byte, a *redis.Answer) error {
 // forget ends WATCH.
 func (c *conn) forget() {
 	c.memory.release(c.watchCost)
-	c.watched, c.watchCost, c.missed = nil, 0, missedWatch{}
+	c.watched = nil
+	c.watchCost = 0
+	c.missed = missedWatch{}
 }

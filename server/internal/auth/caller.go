@@ -244,6 +244,8 @@ func (c *Caller) Refused(action string, err error) {
 }
 
 func (c *Caller) signed(e audit.Event) audit.Event {
-	e.User, e.Credential, e.Address = c.Name(), c.Credential(), c.shown.Address
+	e.User = c.Name()
+	e.Credential = c.Credential()
+	e.Address = c.shown.Address
 	return e
 }

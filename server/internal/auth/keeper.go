@@ -220,7 +220,9 @@ func (k *Keeper) write(ctx context.Context, term *locuspb.Condition, s stored, n
 		if len(s.writes) != 8 {
 			return fmt.Errorf("the record %q has %d bytes, not 8", writesKey, len(s.writes))
 		}
-		unchanged.Kind, unchanged.Value, count = locuspb.Condition_VALUE, s.writes, binary.BigEndian.Uint64(s.writes)
+		unchanged.Kind = locuspb.Condition_VALUE
+		unchanged.Value = s.writes
+		count = binary.BigEndian.Uint64(s.writes)
 	}
 	writes := binary.BigEndian.AppendUint64(nil, count+1)
 	var mutations []*locuspb.Mutation

@@ -40,7 +40,8 @@ func (k *Keeper) Heartbeat(term *locuspb.Condition, req *locuspb.HeartbeatReques
 		}
 		return
 	}
-	if resp.AuthCompared = true; r.AuthReport != nil && !r.has(s.policy) {
+	resp.AuthCompared = true
+	if r.AuthReport != nil && !r.has(s.policy) {
 		resp.AuthPolicy = append([]byte{}, s.policy.Encoded()...) // not nil, even if it is empty
 	}
 }

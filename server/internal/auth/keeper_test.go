@@ -51,7 +51,8 @@ func (r *records) Write(_ context.Context, _ []byte, w *locuspb.WriteRequest) (b
 		if err := keys.CheckValue(m.Value); err != nil {
 			return false, err
 		}
-		if r.values[string(m.Key)] = m.Value; m.Delete {
+		r.values[string(m.Key)] = m.Value
+		if m.Delete {
 			delete(r.values, string(m.Key))
 		}
 	}

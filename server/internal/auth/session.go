@@ -48,7 +48,8 @@ func (c *Caller) BindSessions(req *locuspb.Request) {
 	}
 	if k := req.Idempotency; k != nil {
 		bound := &locuspb.Idempotency{Id: bind(s.user.Name, k.Id), Request: k.Request, OnlyWrites: k.OnlyWrites, Result: k.Result, UntilMs: k.UntilMs}
-		if req.Idempotency = bound; transition {
+		req.Idempotency = bound
+		if transition {
 			bound.UnboundId = k.Id
 		}
 	}

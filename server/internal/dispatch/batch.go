@@ -239,7 +239,8 @@ func (b *batchStream) cork(corked bool) {
 func weightOf(req *locuspb.Request) int64 {
 	n := int64(requestSize(req)+req.Idempotency.SizeVT()) + requestOverhead
 	if s := req.GetScan(); s != nil {
-		if n += int64(min(s.MaxBytes, streamBytes)); s.MaxBytes == 0 {
+		n += int64(min(s.MaxBytes, streamBytes))
+		if s.MaxBytes == 0 {
 			n += defaultScan
 		}
 	}

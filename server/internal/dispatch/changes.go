@@ -38,7 +38,9 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 	d.admit(ctx, nil, finish, func(ctx context.Context, wait bool) (bool, error) {
 		l, ready, err := d.layout(ctx, span.Start, wait)
 		if kept() {
-			l, ready, err = keys.Layout{ID: id}, true, nil
+			l = keys.Layout{ID: id}
+			ready = true
+			err = nil
 		}
 		switch size := op.SizeVT(); {
 		case err != nil || !ready:

@@ -119,7 +119,8 @@ func (d *Dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from Or
 		return
 	}
 	var refused error
-	if underWay := d.underWay.Add(1); from == FromClient {
+	underWay := d.underWay.Add(1)
+	if from == FromClient {
 		done, refused = d.shares.admit(ctx, req, underWay, done)
 	}
 	d.received.Add(1)

@@ -155,7 +155,11 @@ func TestAdmission(t *testing.T) {
 		span := &locuspb.Span{Start: []byte(start), End: []byte(end)}
 		return &locuspb.Request{Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{Span: span}}}
 	}
-	const unknown, dropped, system = "\x00\x00\x00\x09a", "\x00\x00\x00\x04a", "\x00\x00\x00\x00a"
+	const (
+		unknown = "\x00\x00\x00\x09a"
+		dropped = "\x00\x00\x00\x04a"
+		system  = "\x00\x00\x00\x00a"
+	)
 	const json, raw = locuspb.Codec_JSON, locuspb.Codec_RAW
 	for _, c := range []struct {
 		name string

@@ -31,7 +31,9 @@ func TestRequestsAreSampled(t *testing.T) {
 // BenchmarkTimed is what the histogram costs each request.
 func BenchmarkTimed(b *testing.B) {
 	b.ReportAllocs()
-	l, req, done := &latencies{}, &locuspb.Request{Op: &locuspb.Request_Get{}}, func(*locuspb.Response) {}
+	l := &latencies{}
+	req := &locuspb.Request{Op: &locuspb.Request_Get{}}
+	done := func(*locuspb.Response) {}
 	for b.Loop() {
 		l.timed(req, rand.Uint32(), done)(nil)
 	}

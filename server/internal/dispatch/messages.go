@@ -49,7 +49,9 @@ func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		switch {
 		case err == nil:
 			d.c.Functions.Audit.CountKey(x.Caller, "message", m.Key)
-			x.Function, x.Version, x.Procedure = call.Function, call.Version, f.IsProcedure()
+			x.Function = call.Function
+			x.Version = call.Version
+			x.Procedure = f.IsProcedure()
 		case code == api.CodeKeyspaceNotFound, message.Retryable(err), code == api.CodeDiskFull, ctx.Err() != nil:
 			if i == 0 {
 				end(kvclient.ErrorResponse(err))

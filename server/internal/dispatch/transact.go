@@ -94,7 +94,8 @@ func (d *Dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, 
 		admit(a.GetKey(), nil)
 	}
 	for _, m := range t.Messages {
-		if admit(m.GetKey(), nil); ready {
+		admit(m.GetKey(), nil)
+		if ready {
 			err = cmp.Or(err, d.c.Gate.Refuse(version.Applications), d.c.Functions.CheckMessage(m))
 		}
 	}

@@ -15,7 +15,11 @@ import (
 
 // Participants trust the anchor's node, so it has to check every key of a transaction, wherever that stands in the request.
 func TestTransactionsAreAdmitted(t *testing.T) {
-	const good, system, dropped = "\x00\x00\x00\x01k", "\x00\x00\x00\x00k", "\x00\x00\x00\x04k"
+	const (
+		good    = "\x00\x00\x00\x01k"
+		system  = "\x00\x00\x00\x00k"
+		dropped = "\x00\x00\x00\x04k"
+	)
 	put := func(key string) *locuspb.Mutation { return &locuspb.Mutation{Key: []byte(key)} }
 	read := func(key, end string) *locuspb.TransactRequest {
 		return &locuspb.TransactRequest{Mutations: []*locuspb.Mutation{put(good)}, Reads: []*locuspb.Read{{Key: []byte(key), End: []byte(end)}}}

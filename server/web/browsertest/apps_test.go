@@ -17,7 +17,9 @@ import (
 )
 
 func TestQueuesAndLocksInBrowser(t *testing.T) {
-	b, c, ctx := browsertest.Start(t), locustest.New(t), t.Context()
+	b := browsertest.Start(t)
+	c := locustest.New(t)
+	ctx := t.Context()
 	url := "http://" + c.Nodes[0].HTTPAddr() + "/#/apps"
 	p := browsertest.Open(t, b, url, browsertest.Laptop)
 	p.AwaitText("#queues", "There are no queues")

@@ -55,7 +55,10 @@ func manyKeyspaces() *cluster {
 	c := newCluster("(system)")
 	add := func(name string, requests uint64) {
 		r := c.ranges[0]
-		r.ID, r.Keyspace, r.Requests, r.Bytes = client.RangeID(100+len(c.ranges)), name, requests, (1000-requests)*1e6
+		r.ID = client.RangeID(100 + len(c.ranges))
+		r.Keyspace = name
+		r.Requests = requests
+		r.Bytes = (1000 - requests) * 1e6
 		r.Leaseholder = client.StoreID(1 + len(c.ranges)%3)
 		c.ranges = append(c.ranges, r)
 	}
@@ -101,7 +104,11 @@ func emptyKeyspaces(t *testing.T, b context.Context) {
 	c := newCluster("orders")
 	for i := range 199 {
 		r := c.ranges[0]
-		r.ID, r.Keyspace, r.Requests, r.Bytes, r.Records = client.RangeID(100+i), fmt.Sprintf("tenant%03d", i), 0, 0, 0
+		r.ID = client.RangeID(100 + i)
+		r.Keyspace = fmt.Sprintf("tenant%03d", i)
+		r.Requests = 0
+		r.Bytes = 0
+		r.Records = 0
 		c.ranges = append(c.ranges, r)
 	}
 	p := browsertest.Open(t, b, serve(t, c), browsertest.Laptop)

@@ -22,7 +22,9 @@ func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 
 // TestSeatMapInBrowser buys seats on the page of examples/tickets, and sees them change in a second browser.
 func TestSeatMapInBrowser(t *testing.T) {
-	first, second, url := browsertest.Start(t), browsertest.Start(t), serveTickets(t)
+	first := browsertest.Start(t)
+	second := browsertest.Start(t)
+	url := serveTickets(t)
 	ann, bob := browsertest.Visit(t, first, url, browsertest.Laptop), browsertest.Visit(t, second, url, browsertest.Phone)
 	bob.AwaitText("#totals", "0 of 32 seats sold")
 

@@ -41,7 +41,8 @@ func partitionOf(t reflect.Type, o Options) (p partitionField) {
 		if i < 0 {
 			return partitionField{}
 		}
-		p.index, t = append(p.index, fields[i].Index...), fields[i].Type
+		p.index = append(p.index, fields[i].Index...)
+		t = fields[i].Type
 	}
 	return p
 }

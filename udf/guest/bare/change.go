@@ -33,7 +33,9 @@ func DecodeChange(arg []byte) (Change, error) {
 	in := tokens(arg)
 	ok := in.next() == "{"
 	for after := ","; ok && after != "}"; {
-		name, colon, value := in.next(), in.next(), in.next()
+		name := in.next()
+		colon := in.next()
+		value := in.next()
 		after = in.next()
 		ok = colon == ":" && (after == "," || after == "}") && c.set(name, value)
 	}

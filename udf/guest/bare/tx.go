@@ -120,14 +120,16 @@ func (t *Tx) Scan(span shape.Span) iter.Seq2[shape.Batch, error] {
 			return
 		}
 		c, err := t.host.OpenScan(span)
-		if t.failed = err; err != nil {
+		t.failed = err
+		if err != nil {
 			yield(nil, err)
 			return
 		}
 		defer c.Close()
 		for {
 			b, err := c.Next()
-			if t.failed = err; err != nil {
+			t.failed = err
+			if err != nil {
 				yield(nil, err)
 				return
 			}

@@ -112,7 +112,8 @@ func (h *Host) CallKeys(name string, keys []string, arg string) (result string, 
 func (h *Host) call(name string, key []byte, keys [][]byte, arg string) (result string, err error) {
 	c := &call{Store: h.store.Clone(), info: h.Info}
 	c.info.Key, c.info.Keys = key, keys
-	if h.calls++; c.info.ID == (shape.CallID{}) {
+	h.calls++
+	if c.info.ID == (shape.CallID{}) {
 		binary.BigEndian.PutUint64(c.info.ID[:], h.calls)
 	}
 	var b []byte
@@ -124,7 +125,9 @@ func (h *Host) call(name string, key []byte, keys [][]byte, arg string) (result 
 	if err != nil {
 		return "", err
 	}
-	h.store, h.sent, c.Sent = c.Store, append(h.sent, c.Sent...), nil
+	h.store = c.Store
+	h.sent = append(h.sent, c.Sent...)
+	c.Sent = nil
 	return string(b), nil
 }
 

@@ -99,7 +99,8 @@ func (b *Binding) Begin(tx txn.Tx, home []byte) *Run {
 
 // Before implements fulltx.Hooks. It resolves the keyspaces of an access, and checks it.
 func (r *Run) Before(a *fulltx.Access) error {
-	a.Keyspace, a.Keys = appfmt.Resolve(r.b.app, a.Keyspace), slices.Clone(a.Keys)
+	a.Keyspace = appfmt.Resolve(r.b.app, a.Keyspace)
+	a.Keys = slices.Clone(a.Keys)
 	for i, k := range a.Keys {
 		a.Keys[i].Keyspace = appfmt.Resolve(r.b.app, k.Keyspace)
 	}

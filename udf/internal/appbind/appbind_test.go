@@ -69,7 +69,8 @@ func TestU27AccessesOfTheGuest(t *testing.T) {
 		}, false, false},
 	} {
 		for function, allowed := range map[string]bool{"free": c.free, "confined": c.confined} {
-			if r, _ := begin(t, function, acme); allowed {
+			r, _ := begin(t, function, acme)
+			if allowed {
 				require.NoError(t, c.access(r), "%s, %s", function, name)
 			} else {
 				require.ErrorAs(t, c.access(r), new(*Denied), "%s, %s", function, name)

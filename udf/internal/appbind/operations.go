@@ -93,7 +93,8 @@ func (r *Run) later(tx txn.Tx, op *txops.Op) (err error) {
 	if app != r.b.app || !known {
 		return invalidCall(name, "the app has no such procedure")
 	}
-	if m.Raw = codec == shape.CodecRaw; m.Argument == nil {
+	m.Raw = codec == shape.CodecRaw
+	if m.Argument == nil {
 		m.Argument = []byte("null")
 	}
 	if m.Delay, err = duration.Parse(cmp.Or(op.Delay, "0s")); err != nil {

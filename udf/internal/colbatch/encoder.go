@@ -73,7 +73,9 @@ func (e *encoder) numbers(header int, t shape.ColumnType, c *columns.Column) {
 func (e *encoder) texts(header int, t shape.ColumnType, c *columns.Column) {
 	e.codes = zeroed(e.codes, c.Texts())
 	e.ends = append(e.ends[:0], uint32(len(e.out)), uint32(len(e.out)))
-	words, states, codes := e.words, e.states, e.codes
+	words := e.words
+	states := e.states
+	codes := e.codes
 	kind := columns.String
 	if t == shape.TypeJSON {
 		kind = columns.JSON

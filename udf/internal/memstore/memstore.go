@@ -41,7 +41,9 @@ func New(data map[string]string) *Store {
 // Clone returns a copy of the store.
 func (s *Store) Clone() *Store {
 	c := *s
-	c.Data, c.TTL, c.Sent = maps.Clone(s.Data), maps.Clone(s.TTL), slices.Clone(s.Sent)
+	c.Data = maps.Clone(s.Data)
+	c.TTL = maps.Clone(s.TTL)
+	c.Sent = slices.Clone(s.Sent)
 	return &c
 }
 

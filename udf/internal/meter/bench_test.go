@@ -57,7 +57,8 @@ func BenchmarkOverhead(b *testing.B) {
 			var metered api.Module
 			for i, c := range contenders {
 				var m api.Module
-				if runs[i], m = w.start(b, c); c.metered {
+				runs[i], m = w.start(b, c)
+				if c.metered {
 					metered = m
 				}
 				best[i] = time.Hour

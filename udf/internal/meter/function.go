@@ -166,7 +166,11 @@ func (f *function) begin(l label) {
 	if len(f.frames) > 0 {
 		l.parent = f.innermost()
 	}
-	l.depth, l.dead, l.pending, l.unchecked, l.minPending = int32(len(f.frames)), f.dead, f.pending, f.unchecked, math.MaxInt32
+	l.depth = int32(len(f.frames))
+	l.dead = f.dead
+	l.pending = f.pending
+	l.unchecked = f.unchecked
+	l.minPending = math.MaxInt32
 	f.frames = append(f.frames, int32(len(f.labels)))
 	f.labels = append(f.labels, l)
 	f.bounded(len(f.labels))
@@ -178,7 +182,9 @@ func (f *function) innermost() int32 { return f.frames[len(f.frames)-1] }
 // event records an event for the instruction that was read from position at on. The code that is written for it must
 // charge the cost that is pending here.
 func (f *function) event(at int, e event) {
-	e.at, e.end, e.pending = int32(at), int32(f.r.Offset()), f.pendingCost()
+	e.at = int32(at)
+	e.end = int32(f.r.Offset())
+	e.pending = f.pendingCost()
 	f.events = append(f.events, e)
 	f.bounded(len(f.events))
 }
@@ -200,7 +206,9 @@ func (f *function) pendingCost() int32 {
 // skipShortForms reads instructions that matter only by their cost, as long as they have their usual short encodings.
 // It is the fast path of reading.
 func (f *function) skipShortForms() {
-	b, at, cost := f.r.b, f.r.Offset(), int32(0)
+	b := f.r.b
+	at := f.r.Offset()
+	cost := int32(0)
 reading:
 	for at+2 < len(b) {
 		start := at
@@ -427,7 +435,9 @@ func (f *function) elsePart(at int) {
 	l.op = opElse
 	l.join(f.pendingCost(), f.unchecked)
 	f.event(at, event{kind: eventElse, label: f.innermost()})
-	f.dead, f.pending, f.unchecked = l.dead, l.pending, l.unchecked
+	f.dead = l.dead
+	f.pending = l.pending
+	f.unchecked = l.unchecked
 }
 
 // close processes the end of the innermost label.
@@ -465,7 +475,9 @@ func (f *function) branch(at int, op byte) {
 			r.Fail()
 		}
 	}
-	first, values, out := int32(len(f.targets)), int32(0), false
+	first := int32(len(f.targets))
+	values := int32(0)
+	out := false
 	for ; targets > 0 && !r.Failed(); targets-- {
 		depth := r.u32()
 		if !r.Failed() && int64(depth) >= int64(len(f.frames)) {
@@ -475,12 +487,15 @@ func (f *function) branch(at int, op byte) {
 		to := f.frames[len(f.frames)-1-int(depth)]
 		if op == opBr && !f.dead {
 			if block, ok := f.shortcut(to); ok {
-				to, f.pending, f.unchecked = block, f.pending+dispatchCost, f.unchecked+dispatchCost
+				to = block
+				f.pending = f.pending + dispatchCost
+				f.unchecked = f.unchecked + dispatchCost
 			}
 		}
 		f.targets = append(f.targets, to)
 		out = out || to == 0
-		if l := &f.labels[to]; !f.dead {
+		l := &f.labels[to]
+		if !f.dead {
 			values = l.values
 			l.branches++
 			l.table = l.table || op == opBrTable

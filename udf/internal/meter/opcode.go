@@ -114,7 +114,9 @@ var shortFormOf = func() (t [256]shortForm) {
 	for op, i := range immediates {
 		t[op] = byImmediate[i]
 	}
-	t[opLocalGet], t[opLocalSet], t[opLocalTee] = shortLocal, shortLocal, shortLocal
+	t[opLocalGet] = shortLocal
+	t[opLocalSet] = shortLocal
+	t[opLocalTee] = shortLocal
 	t[opGlobalGet], t[opGlobalSet] = shortGlobal, shortGlobal
 	t[opUnreachable], t[opNop] = notShort, notShort
 	return t

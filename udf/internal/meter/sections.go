@@ -243,7 +243,11 @@ func (m *rewriter) exportSection(r *reader) {
 // elementSection checks the elements. None may refer to refill, because the module could then call it.
 func (m *rewriter) elementSection(r *reader) {
 	m.copied(r, func() {
-		const passive, explicit, expressions = 1, 2, 4
+		const (
+			passive     = 1
+			explicit    = 2
+			expressions = 4
+		)
 		form := r.u32()
 		if form > 7 {
 			r.FailWith(refuse("it has an element segment of form %d", form))

@@ -43,7 +43,9 @@ func (d *Decoder[Row]) Decode(data []byte, log func(string), use func([]Row) err
 	if !ok {
 		b = new(buffer[Row])
 	}
-	b.data, b.log, b.n = data, log, int(binary.LittleEndian.Uint32(data))
+	b.data = data
+	b.log = log
+	b.n = int(binary.LittleEndian.Uint32(data))
 	b.rows = slices.Grow(b.rows[:0], b.n)[:b.n]
 	finishCollection(b.n)
 	if b.n > 0 {
@@ -94,7 +96,8 @@ func array[T byte | [4]byte | [8]byte](b *batch, column, at, n int) []T {
 func (b *batch) fill(fields []field, first unsafe.Pointer, stride uintptr) {
 	for i := range fields {
 		f := &fields[i]
-		switch to := unsafe.Add(first, f.offset); {
+		to := unsafe.Add(first, f.offset)
+		switch {
 		case f.slab != nil:
 			b.fillPointers(f, to, stride)
 		case f.source == shape.TypeJSON:
@@ -131,7 +134,10 @@ func storeBits[T uint8 | uint16 | uint32 | uint64](values [][8]byte, to unsafe.P
 	at := uintptr(0)
 	for ; len(values) > 4; values, at = values[4:], at+4*stride {
 		a, b, c, d := pointers[T](unsafe.Add(to, at), stride)
-		*a, *b, *c, *d = T(load64(&values[0])), T(load64(&values[1])), T(load64(&values[2])), T(load64(&values[3]))
+		*a = T(load64(&values[0]))
+		*b = T(load64(&values[1]))
+		*c = T(load64(&values[2]))
+		*d = T(load64(&values[3]))
 	}
 	for i := range values {
 		*(*T)(unsafe.Add(to, at+uintptr(i)*stride)) = T(load64(&values[i]))
@@ -184,7 +190,10 @@ func storePointers(states []byte, slab unsafe.Pointer, size uintptr, to unsafe.P
 		for ; i+4 < uintptr(len(states)) && load32((*[4]byte)(unsafe.Pointer(&states[i]))) == 0x01010101*shape.StatePresent; i += 4 {
 			row, value := unsafe.Add(to, i*stride), unsafe.Add(slab, i*size)
 			a, b, c, d := pointers[unsafe.Pointer](row, stride)
-			*a, *b, *c, *d = value, unsafe.Add(value, size), unsafe.Add(value, 2*size), unsafe.Add(value, 3*size)
+			*a = value
+			*b = unsafe.Add(value, size)
+			*c = unsafe.Add(value, 2*size)
+			*d = unsafe.Add(value, 3*size)
 		}
 		if states[i] == shape.StatePresent {
 			*(*unsafe.Pointer)(unsafe.Add(to, i*stride)) = unsafe.Add(slab, i*size)

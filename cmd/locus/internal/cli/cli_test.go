@@ -41,7 +41,8 @@ func TestDurations(t *testing.T) {
 		f := pflag.NewFlagSet("", pflag.ContinueOnError)
 		f.DurationVar(&d, "d", 0, "")
 		TakeSecondsIn(f)
-		if err := f.Set("d", text); want == "" {
+		err := f.Set("d", text)
+		if want == "" {
 			require.Error(t, err, text)
 		} else {
 			require.NoError(t, err, text)
@@ -137,7 +138,8 @@ func TestReach(t *testing.T) {
 			late := timedOut{ctx}
 			tries := 0
 			err := reach(late, []string{"a", "b"}, func(ctx context.Context, address string) (net.Conn, error) {
-				if tries++; tries > c.tries || address == c.slow {
+				tries++
+				if tries > c.tries || address == c.slow {
 					if tries > c.tries+c.early {
 						cancel()
 						<-ctx.Done()

@@ -25,7 +25,8 @@ func CatchSIGPIPE() (stop func()) {
 	return func() {
 		sigpipe.Lock()
 		defer sigpipe.Unlock()
-		if sigpipe.users--; sigpipe.users == 0 {
+		sigpipe.users--
+		if sigpipe.users == 0 {
 			signal.Stop(sigpipe.signals)
 		}
 	}

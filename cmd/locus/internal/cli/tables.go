@@ -21,7 +21,8 @@ func (f *nameFlag) String() string { return string(*f) }
 func (f *nameFlag) Type() string   { return "string" }
 
 func (f *nameFlag) Set(text string) error {
-	if *f = nameFlag(text); text == "" {
+	*f = nameFlag(text)
+	if text == "" {
 		return errors.New("it is empty")
 	}
 	return nil
@@ -80,7 +81,8 @@ func (f *SpanFlags) Selects() func(key []byte) bool {
 
 // RunSpan is Span for a run of a function, which has no condition. It also returns the argument of RangeFunc.InTable.
 func (f *SpanFlags) RunSpan(env *Env) (_ func(*client.Keyspace) client.Span, table string, _ error) {
-	if _, table, _ = strings.Cut(f.Table(), ":"); f.partition == "" {
+	_, table, _ = strings.Cut(f.Table(), ":")
+	if f.partition == "" {
 		span, err := f.Span(env)
 		return span, table, err
 	}
@@ -104,7 +106,8 @@ func (f *SpanFlags) Partition() string { return string(f.partition) }
 
 // Scope is tableclient.ScopeOf, for a command that is reading its arguments.
 func (env *Env) Scope(name, partition string) (s tableclient.Scope, err error) {
-	if s.Keyspace = name; partition == "" && !strings.Contains(name, ":") {
+	s.Keyspace = name
+	if partition == "" && !strings.Contains(name, ":") {
 		return s, nil
 	}
 	err = env.consult(func(ctx context.Context, db *client.DB) (err error) {

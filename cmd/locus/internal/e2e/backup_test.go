@@ -91,7 +91,9 @@ func TestVerifyChoosesAsRestoreDoes(t *testing.T) {
 func TestForgottenKeyFile(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env, dir := node(t), t.TempDir()
-		repo, key, other := filepath.Join(dir, "repo"), filepath.Join(dir, "key"), filepath.Join(dir, "other")
+		repo := filepath.Join(dir, "repo")
+		key := filepath.Join(dir, "key")
+		other := filepath.Join(dir, "other")
 		require.NoError(t, os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600))
 		require.NoError(t, os.WriteFile(other, []byte(strings.Repeat("fedcba9876543210", 4)), 0o600))
 		require.Zero(t, locus(t, env, "backup", "create", repo, "--init", "--key-file", key).code)
@@ -148,7 +150,9 @@ func TestWrongRepositories(t *testing.T) {
 // TestVerifyInASharedRepository: the newest backup is another cluster's, which a restore would not use.
 func TestVerifyInASharedRepository(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		a, b, repo := node(t), node(t), t.TempDir()
+		a := node(t)
+		b := node(t)
+		repo := t.TempDir()
 		ofA := strings.Fields(locus(t, a, "backup", "create", repo, "--init").out)[1]
 		ofB := strings.Fields(locus(t, b, "backup", "create", repo).out)[1]
 		require.Contains(t, locus(t, a, "backup", "verify", repo).out, ofA)

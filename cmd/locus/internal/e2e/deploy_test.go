@@ -23,7 +23,9 @@ func shopModule(t *testing.T, edits ...string) string {
 
 func TestDeployAndAppCommands(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		env, file, renamed := node(t), shopModule(t), shopModule(t, "mail", "post")
+		env := node(t)
+		file := shopModule(t)
+		renamed := shopModule(t, "mail", "post")
 		do := func(line string, more ...string) answer {
 			return locus(t, env, append(strings.Fields(line), more...)...)
 		}

@@ -157,7 +157,9 @@ func spawnDev(t testing.TB, dir, address string) (dev *exec.Cmd, await func(text
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
 	dev = exec.CommandContext(t.Context(), self, "fn", "dev", dir, "--addr", address)
-	dev.Env, dev.Stdout, dev.Stderr = append(os.Environ(), asLocus+"=1"), w, w
+	dev.Env = append(os.Environ(), asLocus+"=1")
+	dev.Stdout = w
+	dev.Stderr = w
 	require.NoError(t, dev.Start())
 	require.NoError(t, w.Close())
 	t.Cleanup(func() { _, _ = dev.Wait(), r.Close() })

@@ -21,7 +21,10 @@ import (
 // startWaiting starts a node in the background, and returns a function that waits until it serves.
 // REQUIRES: the test runs in fake time.
 func startWaiting(t *testing.T, o server.Options) func() *server.Node {
-	o.Data, o.Insecure, o.MinFreeBytes, o.Logger = cmp.Or(o.Data, t.TempDir()), true, 1, slog.New(slog.DiscardHandler)
+	o.Data = cmp.Or(o.Data, t.TempDir())
+	o.Insecure = true
+	o.MinFreeBytes = 1
+	o.Logger = slog.New(slog.DiscardHandler)
 	o.GossipListen, o.HTTPListen = "127.0.0.1:0", "127.0.0.1:0"
 	var (
 		n        *server.Node
@@ -31,7 +34,8 @@ func startWaiting(t *testing.T, o server.Options) func() *server.Node {
 	host := simnet.Of(t).Host(o.Data)
 	starting.Go(func() { n, err = server.Start(machine.With(t.Context(), host), o) })
 	t.Cleanup(func() {
-		if starting.Wait(); err == nil {
+		starting.Wait()
+		if err == nil {
 			require.NoError(t, n.Stop(context.Background()))
 		}
 	})
@@ -86,7 +90,9 @@ func TestInit(t *testing.T) {
 // TestInitChecksJoin: lists with which two nodes could each create a cluster are refused.
 func TestInitChecksJoin(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		a, b, c := freeAddress(t), freeAddress(t), freeAddress(t)
+		a := freeAddress(t)
+		b := freeAddress(t)
+		c := freeAddress(t)
 		startWaiting(t, server.Options{Listen: a, Join: []string{b}})
 		startWaiting(t, server.Options{Listen: b, Join: []string{a}})
 		locus(t, nil, "init", "--addr", a).fails(t, "the same --join list")

@@ -41,7 +41,9 @@ func TestJobsOnAFullDisk(t *testing.T) {
 			o.MinFreeBytes, host = minFree, simnet.Of(t).Host(o.Data)
 			host.SetFreeBytes(2 * minFree)
 		}))
-		ctx, db, env := t.Context(), c.DB, map[string]string{"LOCUS_ADDR": c.Addrs()[0]}
+		ctx := t.Context()
+		db := c.DB
+		env := map[string]string{"LOCUS_ADDR": c.Addrs()[0]}
 		require.NoError(t, db.CreateKeyspace(ctx, "logs", client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}}))
 		require.NoError(t, db.CreateKeyspace(ctx, "totals", client.KeyspaceOptions{}))
 		logs := db.Keyspace("logs")

@@ -19,7 +19,9 @@ func TestAnotherKindIsReported(t *testing.T) {
 			return a
 		}
 		const back = `, so calls of it can fail; "locus fn rollback f" activates version `
-		sum, transfer, square := guestModules+"c/fieldsum.wasm", guestModules+"c/transfer.wasm", guestModules+"c/square.wasm"
+		sum := guestModules + "c/fieldsum.wasm"
+		transfer := guestModules + "c/transfer.wasm"
+		square := guestModules + "c/square.wasm"
 		require.Empty(t, do("register", "f", sum).err)
 		a := do("register", "f", transfer)
 		require.Contains(t, a.out, "registered f version 2 (read-write, ")

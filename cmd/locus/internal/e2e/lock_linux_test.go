@@ -70,7 +70,9 @@ func startLockedServer(t *testing.T, address, role string) *lockedServer {
 	s.Cmd = exec.Command(self, "lock", t.Name(), "--addr", address, "--ttl", "1h", "--kill-after", "1m", "--",
 		"sh", "-c", `"$0" "$1" worker & exec "$0" "$1" "$2"`, self, printSignals, role)
 	s.Env, s.SysProcAttr = append(os.Environ(), asLocus+"=1"), &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	s.Stdin, s.Stdout, s.Stderr = tty, w, os.Stderr
+	s.Stdin = tty
+	s.Stdout = w
+	s.Stderr = os.Stderr
 	require.NoError(t, s.Start())
 	t.Cleanup(func() {
 		if s.ProcessState == nil {

@@ -68,7 +68,9 @@ func TestOneAddress(t *testing.T) {
 				}})
 				require.NoError(t, err)
 				defer func() { require.NoError(t, db.Close()) }()
-				ks, key, value := db.Keyspace("default"), []byte(name), bytes.Repeat([]byte(name), 10_000)
+				ks := db.Keyspace("default")
+				key := []byte(name)
+				value := bytes.Repeat([]byte(name), 10_000)
 				putIsForwarded := func() bool {
 					before := forwarded.Load()
 					_, err := ks.Put(ctx, key, value)

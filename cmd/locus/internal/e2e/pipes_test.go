@@ -313,7 +313,11 @@ func TestCompletion(t *testing.T) {
 		for _, key := range []string{"user/1", "user/a b:c=$x", "user/\n", "visits"} {
 			locus(t, env, "put", key, "1").is(t, "")
 		}
-		const alone, files, extension = ":4\n", ":0\n", ":8\n"
+		const (
+			alone     = ":4\n"
+			files     = ":0\n"
+			extension = ":8\n"
+		)
 		for line, want := range map[string]string{
 			"keyspace show ":                    "default\nflights-2.0\n" + alone,
 			"keyspace show f":                   "flights-2.0\n" + alone,

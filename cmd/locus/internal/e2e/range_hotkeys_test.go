@@ -14,7 +14,9 @@ import (
 // TestHotKeys checks that every node reports a key that is busy and contended on one of them.
 func TestHotKeys(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		c, ctx, key := locustest.New(t, locustest.Nodes(3)), t.Context(), []byte("stock/7")
+		c := locustest.New(t, locustest.Nodes(3))
+		ctx := t.Context()
+		key := []byte("stock/7")
 		ks := c.Keyspace(t)
 		for range 2000 {
 			_, err := ks.Get(ctx, key)
@@ -23,7 +25,8 @@ func TestHotKeys(t *testing.T) {
 		runs := 0
 		_, err := c.DB.Transact(ctx, func(tx *client.Tx) error {
 			_, err := tx.GetMany(ks.Key(key))
-			if runs++; runs <= 2 && err == nil {
+			runs++
+			if runs <= 2 && err == nil {
 				_, err = ks.Put(ctx, key, []byte("1"))
 			}
 			tx.Put(ks.Key(key), []byte("2"))

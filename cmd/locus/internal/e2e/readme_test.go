@@ -33,7 +33,9 @@ func TestRangeFunctionOfTheREADME(t *testing.T) {
 	require.Contains(t, string(self), call)
 
 	cluster := locustest.New(t)
-	env, ctx, db := map[string]string{"LOCUS_ADDR": cluster.Addrs()[0]}, t.Context(), cluster.DB
+	env := map[string]string{"LOCUS_ADDR": cluster.Addrs()[0]}
+	ctx := t.Context()
+	db := cluster.DB
 	run := func(input string, args ...string) {
 		a := locusWith(t, input, env, args...)
 		require.Zero(t, a.code, "%v: %s", args, a.err)

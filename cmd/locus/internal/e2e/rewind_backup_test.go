@@ -16,7 +16,9 @@ import (
 
 func TestRewindFromRepository(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		env, repo, key := node(t), t.TempDir(), filepath.Join(t.TempDir(), "key")
+		env := node(t)
+		repo := t.TempDir()
+		key := filepath.Join(t.TempDir(), "key")
 		require.NoError(t, os.WriteFile(key, []byte(rand.Text()+rand.Text()), 0o600))
 		do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
 		must := func(lines ...string) {

@@ -41,7 +41,9 @@ func newIsolatedCluster(t *testing.T) *isolatedCluster {
 	o := &isolatedCluster{t: t, network: clustertest.NewNetwork(t), ca: clustertest.NewAuthority(t), dir: t.TempDir()}
 	env := environment(o.ca.Client(t, "alice"))
 	var s cli.Env
-	s.TLS.CA, s.TLS.Cert, s.TLS.Key = env["LOCUS_TLS_CA"], env["LOCUS_TLS_CERT"], env["LOCUS_TLS_KEY"]
+	s.TLS.CA = env["LOCUS_TLS_CA"]
+	s.TLS.Cert = env["LOCUS_TLS_CERT"]
+	s.TLS.Key = env["LOCUS_TLS_KEY"]
 	o.tls = s.ClientTLS()
 	return o
 }

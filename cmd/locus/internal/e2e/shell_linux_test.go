@@ -24,7 +24,9 @@ func TestShellTakesCtrlCWhileItWritesThePrompt(t *testing.T) {
 	flow(unix.TCOOFF)
 
 	cmd := shellCommand(t, nil, "--addr", "127.0.0.1:1")
-	cmd.Stdin, cmd.Stdout, cmd.SysProcAttr = tty, tty, &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	cmd.Stdin = tty
+	cmd.Stdout = tty
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	messages, err := cmd.StderrPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())

@@ -275,8 +275,12 @@ func TestShellAbandonsSlowCommands(t *testing.T) {
 func TestShellOutlivesItsNode(t *testing.T) {
 	t.Parallel()
 	start := func(o server.Options) *server.Node {
-		o.Insecure, o.Logger, o.Data = true, slog.New(slog.DiscardHandler), cmp.Or(o.Data, t.TempDir())
-		o.GossipListen, o.HTTPListen, o.MinFreeBytes = testflag.AnyPort, testflag.AnyPort, 1
+		o.Insecure = true
+		o.Logger = slog.New(slog.DiscardHandler)
+		o.Data = cmp.Or(o.Data, t.TempDir())
+		o.GossipListen = testflag.AnyPort
+		o.HTTPListen = testflag.AnyPort
+		o.MinFreeBytes = 1
 		n, err := server.Start(t.Context(), o)
 		require.NoError(t, err)
 		return n

@@ -93,7 +93,9 @@ func TestCompiledDir(t *testing.T) {
 		})
 		return n
 	}
-	data, shared, own := t.TempDir(), t.TempDir(), t.TempDir()
+	data := t.TempDir()
+	shared := t.TempDir()
+	own := t.TempDir()
 	_, b := spawnNode(t, "--data", data, "--compiled-dir", shared)
 	env := map[string]string{"LOCUS_ADDR": b.Address}
 	require.Zero(t, locus(t, env, "fn", "register", "square2", square).code)

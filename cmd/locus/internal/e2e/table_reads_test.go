@@ -12,7 +12,11 @@ func TestTableReadsAndArrays(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)
 		do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
-		const one, two, three = `{"id":1,"tags":["go","7"]}` + "\n", `{"id":2,"tags":["go"]}` + "\n", `{"id":3}` + "\n"
+		const (
+			one   = `{"id":1,"tags":["go","7"]}` + "\n"
+			two   = `{"id":2,"tags":["go"]}` + "\n"
+			three = `{"id":3}` + "\n"
+		)
 		created := do("table create t --key id:integer --index by-tag=tags[]:string")
 		require.Contains(t, created.err, "refuse it; rebuild them")
 		require.Contains(t, created.out, "by-tag=tags[]:string")

@@ -125,7 +125,9 @@ func TestSpans(t *testing.T) {
 		locustest.Configure(func(_ int, o *server.Options) { o.TracerProvider, o.Reads = provider, "index" }))
 	require.NoError(t, c.DB.CreateKeyspace(t.Context(), "t", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
 	db := openTraced(t, c, otellocus.Tracer(provider))
-	ks, a, z := db.Keyspace("t"), []byte("a secret"), []byte("z secret")
+	ks := db.Keyspace("t")
+	a := []byte("a secret")
+	z := []byte("z secret")
 	// The ranges have different leaseholders, so that the trace context has to cross the network between nodes.
 	require.NoError(t, c.WaitHealthy(t.Context()))
 	ranges, err := ks.Ranges(t.Context())

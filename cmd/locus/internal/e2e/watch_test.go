@@ -107,7 +107,9 @@ func startCommand(t *testing.T, env map[string]string, await string, args ...str
 	require.NoError(t, err)
 	errs, err := p.StderrPipe()
 	require.NoError(t, err)
-	p.stdout, p.out, p.errs = out, bufio.NewReader(out), bufio.NewReader(errs)
+	p.stdout = out
+	p.out = bufio.NewReader(out)
+	p.errs = bufio.NewReader(errs)
 	p.wait = func() int {
 		_ = p.Wait()
 		return shellStatus(p.ProcessState)
@@ -220,7 +222,9 @@ func TestWatch(t *testing.T) {
 			require.NoError(t, err)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			ks, done, young := db.Keyspace("default"), make(chan error), time.Now().Add(300*time.Millisecond)
+			ks := db.Keyspace("default")
+			done := make(chan error)
+			young := time.Now().Add(300 * time.Millisecond)
 			go func() {
 				done <- follower.Run(ctx, ks, ks.All(), closedPipe{}, follower.Options{File: file, Refresh: 100 * time.Millisecond, Begun: func() {}})
 			}()

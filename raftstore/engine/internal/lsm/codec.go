@@ -57,7 +57,10 @@ func (t *Tree) RewrittenBytes(level int) (bytes int64) {
 // Sizes returns the bytes of all tables as they are stored, and without compression.
 func (t *Tree) Sizes() (stored, plain int64) {
 	for _, l := range t.levels {
-		l.each(func(tb *table.Table) { stored, plain = stored+tb.Size(), plain+plainSize(tb) })
+		l.each(func(tb *table.Table) {
+			stored = stored + tb.Size()
+			plain = plain + plainSize(tb)
+		})
 	}
 	return stored, plain
 }

@@ -167,7 +167,8 @@ func (c *Cursor) settle(ok bool) {
 		}
 		c.active = slices.Delete(a, i, i+1)
 	}
-	if c.Entry = nil; c.Err == nil && len(c.active) > 0 {
+	c.Entry = nil
+	if c.Err == nil && len(c.active) > 0 {
 		c.Entry = &c.active[0].Entry
 	}
 }
@@ -187,5 +188,7 @@ func (c *Cursor) Close() {
 	for i := range c.sources {
 		c.sources[i].close()
 	}
-	c.sources, c.active, c.Entry = nil, nil, nil
+	c.sources = nil
+	c.active = nil
+	c.Entry = nil
 }

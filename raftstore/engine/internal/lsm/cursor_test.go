@@ -65,7 +65,9 @@ func TestCursorAgreesWithBadger(t *testing.T) {
 	txn.Discard()
 
 	for range 2000 {
-		k, version, want := key(), rng.Uint64N(12), entry{}
+		k := key()
+		version := rng.Uint64N(12)
+		want := entry{}
 		if i := slices.IndexFunc(all, func(e entry) bool { return e.key == string(k) && e.version <= version }); i >= 0 {
 			want = all[i]
 		}

@@ -52,7 +52,8 @@ const (
 //go:norace
 func (t *Tree) WatchReads(onDamage func(table uint64, err error)) {
 	hook := func(key []byte) (uint64, uint64) {
-		id, block := uint64(binary.BigEndian.Uint32(key)), int(binary.BigEndian.Uint32(key[4:]))
+		id := uint64(binary.BigEndian.Uint32(key))
+		block := int(binary.BigEndian.Uint32(key[4:]))
 		if tb := t.beforeRead(id, block); tb != nil {
 			if err := t.mapped(tb).VerifyBlock(block); err != nil {
 				onDamage(id, err)
@@ -87,7 +88,9 @@ func (t *Tree) beforeRead(id uint64, block int) *table.Table {
 
 // beginPart waits for the calling part's turn, unless it has it already.
 func (t *Tree) beginPart(first uint64) {
-	p, part, c := &t.parts, mismatch.GoroutineID(), &compaction{first: first}
+	p := &t.parts
+	part := mismatch.GoroutineID()
+	c := &compaction{first: first}
 	p.Lock()
 	defer p.Unlock()
 	if p.running[part] != nil {
@@ -103,13 +106,15 @@ func (t *Tree) beginPart(first uint64) {
 	c.turn.Lock()
 	dense := c.dense || !c.sampled && t.Codec() == options.ZSTD && t.hasDenseInputs()
 	p.Lock()
-	c.sampled, c.dense = true, dense
+	c.sampled = true
+	c.dense = dense
 	t.applyCodecLocked()
 }
 
 // hasDenseInputs covers all running compactions, because Badger does not say which inputs belong to the caller.
 func (t *Tree) hasDenseInputs() bool {
-	inputs, dense := []*table.Table{}, int64(0)
+	inputs := []*table.Table{}
+	dense := int64(0)
 	t.eachOf(t.inputs(), func(tb *table.Table) {
 		tb.IncrRef()
 		inputs = append(inputs, tb)
@@ -123,7 +128,8 @@ func (t *Tree) hasDenseInputs() bool {
 
 // EndPart is called by a part after its last read. It reports whether another part of the compaction has yet to run.
 func (t *Tree) EndPart() (more bool) {
-	p, part := &t.parts, mismatch.GoroutineID()
+	p := &t.parts
+	part := mismatch.GoroutineID()
 	p.Lock()
 	defer p.Unlock()
 	c := p.running[part]

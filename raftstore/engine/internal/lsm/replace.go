@@ -32,7 +32,8 @@ type catalog struct {
 }
 
 func findCatalog(db reflect.Value) catalog {
-	controller, m := db.FieldByName("lc").Elem(), db.FieldByName("manifest").Elem()
+	controller := db.FieldByName("lc").Elem()
+	m := db.FieldByName("manifest").Elem()
 	c := catalog{
 		nextID:    field[atomic.Uint64](controller, "nextFileID"),
 		appending: field[sync.Mutex](m, "appendLock"), file: field[*os.File](m, "fp"), manifest: field[badger.Manifest](m, "manifest"),
@@ -58,7 +59,8 @@ func (t *Tree) Has(id uint64) bool {
 // keeps new compactions away from that table until the next Reserve or Release. If a running compaction has the table, free is
 // false, and the caller asks again. Only one level may have a reservation at a time.
 func (t *Tree) Reserve(level int, after *table.Table) (tb *table.Table, free bool) {
-	l, c := t.levels[level], &t.catalog
+	l := t.levels[level]
+	c := &t.catalog
 	l.RLock()
 	defer l.RUnlock()
 	t.compactingMu.Lock()
@@ -73,7 +75,8 @@ func (t *Tree) Reserve(level int, after *table.Table) (tb *table.Table, free boo
 	}
 	tb = tables[at]
 	// A compaction removes all ranges that equal its own. This one differs from them, because its bounds have real versions.
-	*c.left, *c.right = tb.Smallest(), tb.Biggest()
+	*c.left = tb.Smallest()
+	*c.right = tb.Biggest()
 	c.ranges[level].Set(reflect.Append(c.ranges[level], c.reserved))
 	_, busy := (*t.compacting)[tb.ID()]
 	return tb, !busy

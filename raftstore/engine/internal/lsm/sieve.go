@@ -33,11 +33,14 @@ type Sieve struct {
 func (s *Sieve) All(yield func(e *tablefile.Entry, dead bool) bool) {
 	span := CursorOptions{Start: y.ParseKey(s.Table.Smallest()), End: slices.Concat(y.ParseKey(s.Table.Biggest()), []byte{0})}
 	t := s.Tree
-	above, own, below := t.newCursor(span, nil, 0, s.Level), t.newCursor(span, nil, s.Level, s.Level+1), t.newCursor(span, nil, s.Level+1, len(t.levels))
+	above := t.newCursor(span, nil, 0, s.Level)
+	own := t.newCursor(span, nil, s.Level, s.Level+1)
+	below := t.newCursor(span, nil, s.Level+1, len(t.levels))
 	for _, c := range []*Cursor{above, own, below} {
 		c.Seek(span.Start)
 		defer func() {
-			s.Err, s.Damaged = cmp.Or(s.Err, c.Err), cmp.Or(s.Damaged, c.Damaged)
+			s.Err = cmp.Or(s.Err, c.Err)
+			s.Damaged = cmp.Or(s.Damaged, c.Damaged)
 			c.Close()
 		}()
 	}

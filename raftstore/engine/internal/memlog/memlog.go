@@ -79,7 +79,8 @@ func Scan(path string) (c Contents, err error) {
 		if err != nil {
 			return c, err
 		}
-		if offset += int64(len(record)); record[0]&EndsTransaction != 0 {
+		offset += int64(len(record))
+		if record[0]&EndsTransaction != 0 {
 			c.Seq, c.End = max(c.Seq, y.ParseTs(key)), offset
 		}
 	}

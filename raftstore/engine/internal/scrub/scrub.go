@@ -122,7 +122,8 @@ func (s *Scrubber) Pass(ctx context.Context) error {
 			return err
 		}
 		s.verified.Add(1)
-		if s.at.Done = id; s.unsaved >= saveBytes {
+		s.at.Done = id
+		if s.unsaved >= saveBytes {
 			s.save()
 		}
 	}

@@ -57,7 +57,9 @@ func TestRestartsNeitherRepeatNorPostponeAPass(t *testing.T) {
 
 func TestATableThatCannotBeReadIsNotSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		file, f, failed := filepath.Join(t.TempDir(), "SCRUB"), &fakeTables{ids: []uint64{1, 2, 3}}, false
+		file := filepath.Join(t.TempDir(), "SCRUB")
+		f := &fakeTables{ids: []uint64{1, 2, 3}}
+		failed := false
 		f.before = func(id uint64) error {
 			require.Equal(t, id-1, New(file, f, nil).at.Done, "the position that a crash would leave")
 			if id == 2 && !failed {

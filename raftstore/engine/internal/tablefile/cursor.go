@@ -171,7 +171,9 @@ func (c *Cursor) load(block int) bool {
 		return false
 	}
 	end := len(content) - lengthBytes
-	c.block, c.count, c.shared = block, int(binary.BigEndian.Uint32(content[end:])), 0
+	c.block = block
+	c.count = int(binary.BigEndian.Uint32(content[end:]))
+	c.shared = 0
 	c.entries, c.offsets = content[:end-c.count*lengthBytes], content[end-c.count*lengthBytes:end]
 	return c.decode(0) && c.expect(bytes.Equal(c.key, entry.KeyBytes()))
 }

@@ -138,5 +138,9 @@ func (w *World) Close() {
 			c.stop()
 		}
 	}
-	w.idle, w.parked, w.due, w.events, w.vacant = nil, nil, nil, nil, nil
+	w.idle = nil
+	w.parked = nil
+	w.due = nil
+	w.events = nil
+	w.vacant = nil
 }

@@ -194,7 +194,8 @@ func (q *Queue) schedule() { q.p.After(q.p.Delay(q.kind), q.kind, q.next) }
 func (q *Queue) runNext() {
 	step := q.steps[q.first]
 	q.steps[q.first] = nil
-	if q.first++; q.first == len(q.steps) { // reuse the space
+	q.first++
+	if q.first == len(q.steps) { // reuse the space
 		q.steps, q.first = q.steps[:0], 0
 	}
 	step()

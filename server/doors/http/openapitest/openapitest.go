@@ -113,7 +113,8 @@ func (t transport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	}
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	content, err := check(r, sent, resp)
-	if report(err); content == nil || r.Method == http.MethodHead {
+	report(err)
+	if content == nil || r.Method == http.MethodHead {
 		return resp, nil
 	}
 	if content[kind] == nil {

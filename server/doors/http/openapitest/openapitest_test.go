@@ -129,7 +129,9 @@ func TestValidatorComplains(t *testing.T) {
 			_, err = io.Copy(io.Discard, resp.Body)
 			require.NoError(t, errors.Join(err, resp.Body.Close()))
 		}
-		direct, replayed, dir := &complaints{TB: t}, &complaints{TB: t}, t.TempDir()
+		direct := &complaints{TB: t}
+		replayed := &complaints{TB: t}
+		dir := t.TempDir()
 		t.Setenv(httprecord.Variable, dir)
 		t.Run(c.says, func(t *testing.T) { ask(Transport(direct, httprecord.Transport(t, http.DefaultTransport))) })
 		s.Close()

@@ -244,7 +244,8 @@ func (l *Log) reopen() error {
 
 func (l *Log) closeFile() error {
 	f := l.mu.file
-	if l.mu.file = nil; f == nil {
+	l.mu.file = nil
+	if f == nil {
 		return nil
 	}
 	return f.Close()

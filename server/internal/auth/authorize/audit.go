@@ -31,7 +31,8 @@ func (c *Checker) audit(caller *auth.Caller, action string, req any) (finish fun
 	e.Keyspace, e.Object = c.describe(req)
 	caller.Record(e)
 	return func(err error) {
-		if e.Outcome = audit.Succeeded; err != nil {
+		e.Outcome = audit.Succeeded
+		if err != nil {
 			e.Outcome, e.Reason = audit.Failed, strings.TrimPrefix(err.Error(), "locus: ")
 			switch req.(type) {
 			case *locuspb.Request, *locuspb.SplitRangeRequest, *locuspb.MergeRangeRequest, *locuspb.CreateKeyspaceRequest,
@@ -169,7 +170,9 @@ func (b *stream) next(ctx context.Context, req *locuspb.Request, arrived time.Du
 		in = withKeys(withKeys(withKeys(in, t.Mutations), t.Adds), t.Messages)
 	}
 	if len(in) > 0 && slices.Max(in) > b.Map.LastKeyspaceID() { // the execution fetches a keyspace that the node does not know
-		action, later, respond := operationOf(req), slices.Clone(in), done
+		action := operationOf(req)
+		later := slices.Clone(in)
+		respond := done
 		done = func(resp *locuspb.Response) {
 			b.Functions.Audit.Count(b.caller.Claimant().Owner, action, later...)
 			respond(resp)

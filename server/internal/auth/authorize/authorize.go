@@ -59,7 +59,8 @@ type scope struct {
 // decide runs a check, and repeats it if it needs a keyspace that the node does not know yet.
 func (c *Checker) decide(ctx context.Context, u *policy.User, check func(*scope)) (*scope, error) {
 	s := &scope{Checker: c, user: u}
-	if check(s); s.err != errUnknownKeyspace {
+	check(s)
+	if s.err != errUnknownKeyspace {
 		return s, s.err
 	}
 	if err := c.Refetch(ctx); err != nil {
@@ -73,7 +74,8 @@ func (c *Checker) decide(ctx context.Context, u *policy.User, check func(*scope)
 // try runs a check that does not count for the request, and returns its outcome.
 func (s *scope) try(check func(*scope)) *scope {
 	other := &scope{Checker: s.Checker, user: s.user, fetched: s.fetched}
-	if check(other); other.err == errUnknownKeyspace {
+	check(other)
+	if other.err == errUnknownKeyspace {
 		s.fail(other.err)
 	}
 	return other

@@ -62,7 +62,8 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 		return
 	}
 	s := scope{Checker: b.Checker, user: u}
-	if s.request(req); s.err == errUnknownKeyspace {
+	s.request(req)
+	if s.err == errUnknownKeyspace {
 		go b.fetchAndExecute(ctx, u, req, done) // bounded by the stream's limit of requests
 		return
 	}
@@ -137,7 +138,8 @@ func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, d
 	execute := func(f functions.Function) {
 		defer f.Release()
 		isView := f.Runnable.Kind() == udf.KindView
-		if s.checkResolved(f); isView {
+		s.checkResolved(f)
+		if isView {
 			s.view(call, f)
 		}
 		if s.err != nil {

@@ -70,7 +70,8 @@ func (s *scope) execute(in invocation, span keys.Span) {
 	s.restricted = s.restricted || !s.user.AllowsSpan(api.PermissionRead, k, span)
 	if !s.active(in) { // an earlier version may reveal or allow what the approved one does not
 		const reason = "to choose a version of a function other than the active one"
-		if s.span(api.PermissionRead, span, reason); !in.readOnly {
+		s.span(api.PermissionRead, span, reason)
+		if !in.readOnly {
 			s.span(api.PermissionWrite, span, reason)
 		}
 		if s.dropsAsCaller(in) {
@@ -85,7 +86,8 @@ func (s *scope) builtin(in invocation, span keys.Span) {
 		s.adminOnly()
 		return
 	}
-	if s.span(api.PermissionRead, span, ""); !s.allowsSpan(api.PermissionWrite, span) && writes(in) {
+	s.span(api.PermissionRead, span, "")
+	if !s.allowsSpan(api.PermissionWrite, span) && writes(in) {
 		s.span(api.PermissionWrite, span, "")
 	}
 }
@@ -170,7 +172,8 @@ func (s *scope) call(c *locuspb.CallRequest) {
 		if c.Function == queuefmt.Function { // it accesses only keys that begin with its own
 			group = group.Intersect(keys.PrefixSpan(key))
 		}
-		if s.execute(in, group); c.DryRun {
+		s.execute(in, group)
+		if c.DryRun {
 			s.span(api.PermissionRead, group, "a dry run shows what the function would write")
 		}
 	}
@@ -192,7 +195,8 @@ func (s *scope) callProcedure(req *locuspb.Request) {
 // declare other keyspaces, so whoever follows the active one must check a copy of the original call before each run.
 func (c *Checker) View(ctx context.Context, call *locuspb.CallRequest) error {
 	caller := CallerOf(ctx)
-	if call.Caller = caller.Claimant().Owner; caller == nil {
+	call.Caller = caller.Claimant().Owner
+	if caller == nil {
 		return nil
 	}
 	u, err := caller.User()

@@ -102,7 +102,8 @@ func actionOf(method string) string {
 // admit checks and counts a request. It returns the context for its execution, and a scope if its responses must be filtered.
 func (c *Checker) admit(ctx context.Context, caller *auth.Caller, method string, req any) (_ context.Context, s *scope, err error) {
 	defer func() {
-		if caller.Refused(actionOf(method), err); err == nil {
+		caller.Refused(actionOf(method), err)
+		if err == nil {
 			err = c.countCall(ctx, caller, method, req)
 		}
 	}()

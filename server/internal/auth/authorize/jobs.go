@@ -39,7 +39,8 @@ func (s *scope) work(w *locuspb.JobWork, version uint32) {
 			in.argument = nil
 		}
 		known = true
-		if s.execute(in, s.wholeGroups(span)); o.GetSchedule() == nil && s.isProcedure(function) {
+		s.execute(in, s.wholeGroups(span))
+		if o.GetSchedule() == nil && s.isProcedure(function) {
 			s.span(api.PermissionRead, span, showsRecords)
 		}
 	}
@@ -207,7 +208,8 @@ func (s *scope) visible(j *locuspb.Job) *locuspb.Job {
 		return nil
 	}
 	one := &scope{Checker: s.Checker, user: s.user, fetched: true}
-	switch one.manage(j); {
+	one.manage(j)
+	switch {
 	case one.err != nil && s.user.Monitors():
 		return outlineOfJob(j)
 	case one.err != nil:

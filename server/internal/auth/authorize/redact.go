@@ -81,7 +81,9 @@ func redactJob(j *locuspb.Job) *locuspb.Job {
 		LagMs: j.LagMs, Next: j.Next, Frontier: j.Frontier, Owner: j.Owner, StoppedBy: j.StoppedBy,
 	}
 	if j.Work.GetDelete() || j.Work.GetExpireMs() > 0 { // whoever deletes records may know how many
-		out.Visited, out.Changed, out.PartlyCounted = j.Visited, j.Changed, j.PartlyCounted
+		out.Visited = j.Visited
+		out.Changed = j.Changed
+		out.PartlyCounted = j.PartlyCounted
 	} else {
 		out.Restricted = true
 	}
@@ -94,7 +96,8 @@ func outlineOfJob(j *locuspb.Job) *locuspb.Job {
 	out.Keys, out.Work = nil, &locuspb.JobWork{Function: w.GetFunction(), Version: w.GetVersion(), Delete: w.GetDelete(), ExpireMs: w.GetExpireMs()}
 	if o := w.GetOptions(); o != nil {
 		kind := &locuspb.JobOptions{Function: o.Function, Trigger: o.Trigger, Schedule: o.Schedule}
-		switch out.Work.Options = kind; {
+		out.Work.Options = kind
+		switch {
 		case o.Window != nil:
 			kind.Window = &locuspb.Window{SizeMs: o.Window.SizeMs, SlideMs: o.Window.SlideMs, Aggregates: []string{"(hidden)"}}
 		case o.Sink != nil:

@@ -74,7 +74,8 @@ func (s *scope) visibleTasks(resp *locuspb.Response, req *locuspb.TaskRequest) (
 	out := &locuspb.TaskResponse{NextKey: got.NextKey, NextId: got.NextId}
 	for _, t := range got.Tasks {
 		one := &scope{Checker: s.Checker, user: s.user, fetched: true}
-		switch one.manageTask(t, req.Key); {
+		one.manageTask(t, req.Key)
+		switch {
 		case one.err != nil && req.Action != locuspb.TaskRequest_LIST:
 			return nil, one.err
 		case one.err != nil:

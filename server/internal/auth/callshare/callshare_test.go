@@ -20,10 +20,13 @@ func TestU24CallsUnderWay(t *testing.T) {
 			caller = by
 			return api.FromStatus(s.within(t.Context(), method, f))
 		}
-		greedy, nothing, depth := share.Claimant{Owner: "greedy"}, func() error { return nil }, 0
+		greedy := share.Claimant{Owner: "greedy"}
+		nothing := func() error { return nil }
+		depth := 0
 		var nest func() error
 		nest = func() error {
-			if depth++; depth < limit {
+			depth++
+			if depth < limit {
 				return call(greedy, method, nest)
 			}
 			require.ErrorAs(t, call(greedy, method, nothing), new(*api.OverloadedError))

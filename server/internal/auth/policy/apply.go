@@ -78,7 +78,8 @@ func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp, nodeName str
 	if e.Enabled && !slices.ContainsFunc(e.Users, func(u *authpb.User) bool { return indexOf(u, api.ClusterAdmin()) >= 0 }) {
 		return nil, invalid("the cluster would have no administrator left: first run locus grant admin --to another user")
 	}
-	if e.NodeName = ""; e.Enabled {
+	e.NodeName = ""
+	if e.Enabled {
 		e.NodeName = nodeName
 	}
 	b, err := proto.Marshal(e.Policy)

@@ -55,7 +55,8 @@ func TestPrefixes(t *testing.T) {
 		var granted [][]byte
 		for range r.IntN(6) {
 			g := api.Grant{Permission: api.PermissionRead, Keyspace: []string{"k", "*", "other"}[r.IntN(3)], Prefix: all[r.IntN(21)]}
-			if ops = append(ops, grantOp(g)); g.Keyspace != "other" {
+			ops = append(ops, grantOp(g))
+			if g.Keyspace != "other" {
 				granted = append(granted, g.Prefix)
 			}
 		}

@@ -67,7 +67,9 @@ func newUser(m *authpb.User) *User {
 		}
 	}
 	for a := range granted {
-		a.read, a.write, a.admin = a.read.minimal(), a.write.minimal(), a.admin.minimal()
+		a.read = a.read.minimal()
+		a.write = a.write.minimal()
+		a.admin = a.admin.minimal()
 	}
 	if u.admin && !u.monitoring.monitor {
 		u.monitoring.add(api.MonitorGrant(""))
@@ -86,7 +88,9 @@ func (u *User) add(g api.Grant) *access {
 	case api.PermissionWrite:
 		a.write = append(a.write, g.Prefix)
 	case api.PermissionAdmin:
-		a.read, a.write, a.admin = append(a.read, g.Prefix), append(a.write, g.Prefix), append(a.admin, g.Prefix)
+		a.read = append(a.read, g.Prefix)
+		a.write = append(a.write, g.Prefix)
+		a.admin = append(a.admin, g.Prefix)
 	case api.PermissionExecute:
 		grants := &a.functions
 		if _, onApp := g.App(); !onApp {

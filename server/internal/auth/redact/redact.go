@@ -62,11 +62,18 @@ func Error(m *locuspb.Error, function string) *locuspb.Error {
 	case api.CodeFunction:
 		out.What, out.FunctionCode = function, m.FunctionCode // the function's author has chosen the code
 	case api.CodeFuelExhausted:
-		out.What, out.Limit, out.Got, out.Message = function, m.Limit, m.Got, ""
+		out.What = function
+		out.Limit = m.Limit
+		out.Got = m.Got
+		out.Message = ""
 	case api.CodeLimit:
-		out.What, out.Limit, out.Got = "a size in function "+function+" (the details are hidden)", m.Limit, m.Limit+1
+		out.What = "a size in function " + function + " (the details are hidden)"
+		out.Limit = m.Limit
+		out.Got = m.Limit + 1
 	case api.CodeOverloaded:
-		out.What, out.RetryAfterMs, out.Message = "the node", m.RetryAfterMs, ""
+		out.What = "the node"
+		out.RetryAfterMs = m.RetryAfterMs
+		out.Message = ""
 	case api.CodeDeadline:
 		out.Canceled = m.Canceled
 	case api.CodeAmbiguous:

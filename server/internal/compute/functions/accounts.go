@@ -98,7 +98,8 @@ func (a *account) add(u *Usage) {
 	case u.Part:
 		a.parts.Add(1)
 	default:
-		if a.calls.Add(1); u.LeftHome != "" {
+		a.calls.Add(1)
+		if u.LeftHome != "" {
 			n, _ := a.leftHome.LoadOrStore(u.LeftHome, new(atomic.Uint64))
 			n.(*atomic.Uint64).Add(1)
 		}
@@ -194,7 +195,8 @@ func (a *accounts) of(v functionVersion) *functionAccount {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.by[v] == nil && len(a.by) >= maxAccounts {
-		if a.misses++; a.misses%maxAccounts == 1 {
+		a.misses++
+		if a.misses%maxAccounts == 1 {
 			maps.DeleteFunc(a.by, func(x functionVersion, _ *functionAccount) bool { return x.name != otherFunctions && !a.registered(x) })
 		}
 		if len(a.by) >= maxAccounts {

@@ -70,7 +70,8 @@ func (f *Manager) CheckMessage(m *locuspb.Message) error {
 func (f *Manager) Localize(call *locuspb.CallRequest) {
 	if _, name, ok := appfmt.Split(call.Function); ok {
 		id, _ := keys.KeyspaceOf(call.Key)
-		call.Function, call.Version = appfmt.Name(f.Map.NameOf(id), name), 0
+		call.Function = appfmt.Name(f.Map.NameOf(id), name)
+		call.Version = 0
 	}
 }
 
@@ -97,7 +98,8 @@ func (g *registry) checkShare(prefix, whose string, eighths int64) error {
 	var versions []*locuspb.FunctionInfo
 	for name := range g.heads {
 		if InApp(name) && strings.HasPrefix(name, prefix) {
-			names, versions = names+1, slices.AppendSeq(versions, maps.Values(g.versions[name]))
+			names = names + 1
+			versions = slices.AppendSeq(versions, maps.Values(g.versions[name]))
 		}
 	}
 	const advice = "locus deploy --prune removes the functions that the code no longer has, and locus fn remove any others"

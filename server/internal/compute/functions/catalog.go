@@ -297,7 +297,9 @@ func (c *Catalog) setRegistry(g *registry) {
 	c.registry = g
 	list := g.list()
 	c.mu.Lock()
-	c.mu.term, c.mu.list, c.mu.tag = c.term.Value, list, rand.Uint64()|1
+	c.mu.term = c.term.Value
+	c.mu.list = list
+	c.mu.tag = rand.Uint64() | 1
 	c.mu.Unlock()
 }
 

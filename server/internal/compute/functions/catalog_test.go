@@ -216,7 +216,8 @@ func TestSweep(t *testing.T) {
 	require.NoError(t, err)
 	chunks := 0
 	m.before = func(w *locuspb.WriteRequest) error {
-		if chunks++; chunks > 2 {
+		chunks++
+		if chunks > 2 {
 			return &api.UnavailableError{Reason: "test"}
 		}
 		return nil

@@ -25,7 +25,9 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 	}
 	info := &locuspb.FunctionInfo{Name: name, Runtime: "wasm", Hash: HashOf(module), Size: uint64(len(module))}
 	if checked != nil {
-		info.Kind, info.Codec, info.AsCaller = checked.Kind, checked.Codec, checked.AsCaller
+		info.Kind = checked.Kind
+		info.Codec = checked.Codec
+		info.AsCaller = checked.AsCaller
 		return info, nil
 	}
 	fn, ok := f.cached(info)
@@ -53,9 +55,12 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 			}
 		}
 	}
-	info.Kind, info.Codec, info.AsCaller = fn.Runnable.Kind().String(), fn.Runnable.Codec().String(), AsCaller(fn.Runnable)
+	info.Kind = fn.Runnable.Kind().String()
+	info.Codec = fn.Runnable.Codec().String()
+	info.AsCaller = AsCaller(fn.Runnable)
 	if d := Declaration(fn.Runnable); d != nil {
-		if info.Confined, info.Internal = d.Confined(), d.Internal; d.Partition.Name != "" {
+		info.Confined, info.Internal = d.Confined(), d.Internal
+		if d.Partition.Name != "" {
 			info.Partition = d.Partition.String()
 		}
 	}

@@ -91,7 +91,9 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 	if !worthKeeping(l, err) {
 		return
 	}
-	c.StoreId, c.UnixMillis, c.Lines = uint64(f.store), time.Now().UnixMilli(), l.Lines()
+	c.StoreId = uint64(f.store)
+	c.UnixMillis = time.Now().UnixMilli()
+	c.Lines = l.Lines()
 	outcome := failures
 	if err != nil {
 		outcome = failureOf(err)

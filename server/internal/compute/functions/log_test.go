@@ -110,7 +110,9 @@ func TestFailuresKeepRoom(t *testing.T) {
 			rare  int
 		}{{nil, 10_000, 100}, {early, 5000, 50}} {
 			for _, size := range []uint64{maxFunctionLogs, 5000} {
-				calls, found, after := 0, 0, c.after
+				calls := 0
+				found := 0
+				after := c.after
 				for more := true; more; {
 					got := f.read(&locuspb.FunctionLogRequest{Name: "a", After: after, MaxBytes: size})
 					for _, call := range got.Calls {

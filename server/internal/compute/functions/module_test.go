@@ -41,7 +41,8 @@ func TestU25VersionsAreAddedTogether(t *testing.T) {
 			require.NoError(t, err)
 			left := writes
 			m.before = func(w *locuspb.WriteRequest) error {
-				if left--; left >= 0 {
+				left--
+				if left >= 0 {
 					return nil
 				}
 				if arrives && left == -1 {

@@ -68,7 +68,8 @@ func (p *Preparer) Update(list []*locuspb.FunctionInfo) {
 		return
 	}
 	last := p.last
-	if p.last = list; sameList(last, list) || slices.EqualFunc(last, list, sameVersion) {
+	p.last = list
+	if sameList(last, list) || slices.EqualFunc(last, list, sameVersion) {
 		return
 	}
 	mailbox.Put(p.lists, list)
@@ -107,7 +108,8 @@ func (p *Preparer) choose(list []*locuspb.FunctionInfo) {
 			continue
 		}
 		active = append(active, i)
-		if now[cacheKey(i)] = true; p.listed && !before[cacheKey(i)] {
+		now[cacheKey(i)] = true
+		if p.listed && !before[cacheKey(i)] {
 			wanted = append(wanted, i)
 		}
 	}
@@ -117,7 +119,9 @@ func (p *Preparer) choose(list []*locuspb.FunctionInfo) {
 			wanted = append(wanted, i)
 		}
 	}
-	p.active, p.listed, p.wanted = active, true, bounded(wanted)
+	p.active = active
+	p.listed = true
+	p.wanted = bounded(wanted)
 }
 
 func cacheKeys(list []*locuspb.FunctionInfo) map[string]bool {

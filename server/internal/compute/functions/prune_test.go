@@ -117,7 +117,8 @@ func TestFullLogsAreRarelyCut(t *testing.T) {
 		f, cuts := new(Logs), 0
 		for i := range 20_000 {
 			before := f.bytes
-			if f.Add(fmt.Sprint("f", i%functions), l, &locuspb.LoggedCall{}, nil); f.bytes <= before {
+			f.Add(fmt.Sprint("f", i%functions), l, &locuspb.LoggedCall{}, nil)
+			if f.bytes <= before {
 				cuts++
 			}
 		}

@@ -191,7 +191,9 @@ func (g *registry) add(info *locuspb.FunctionInfo, inactive bool) (version uint3
 	}
 	head.Last++
 	stored := proto.CloneOf(info)
-	stored.Version, stored.Active, stored.Previous = head.Last, false, false
+	stored.Version = head.Last
+	stored.Active = false
+	stored.Previous = false
 	if !inactive {
 		makeActive(head, stored.Version)
 	}

@@ -57,7 +57,8 @@ func (t *Tx) open(keyspace string, span txn.Span) (*scan, error) {
 	if s.reverse {
 		beginsHere, endsHere = endsHere, beginsHere
 	}
-	if s.leaves = !endsHere; !beginsHere || s.unread.Empty() {
+	s.leaves = !endsHere
+	if !beginsHere || s.unread.Empty() {
 		return nil, raftstore.ErrLeftHome
 	}
 	for _, w := range t.own {
@@ -121,7 +122,8 @@ func (s *scan) fetch() error {
 		if s.page = append(s.page, record{Key: both[:n:n], Value: both[n:]}); len(s.page) < s.pageSize {
 			return true
 		}
-		if s.unread = (keys.Span{Start: keys.Next(key), End: span.End}); s.reverse {
+		s.unread = (keys.Span{Start: keys.Next(key), End: span.End})
+		if s.reverse {
 			s.unread = keys.Span{Start: span.Start, End: bytes.Clone(key)}
 		}
 		return false

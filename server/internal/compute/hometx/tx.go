@@ -175,8 +175,10 @@ func (t *Tx) Write(w txn.Write) error {
 		m.Value = both[n:]
 	}
 	own := write{record: record{Key: both[n-len(w.Key) : n : n], Value: m.Value}}
-	if now := t.home.Timestamp(); w.TTL != 0 || !w.Expires.IsZero() {
-		if own.expires = now.AddMillis(max(m.TtlMs, 0)); w.TTL == 0 {
+	now := t.home.Timestamp()
+	if w.TTL != 0 || !w.Expires.IsZero() {
+		own.expires = now.AddMillis(max(m.TtlMs, 0))
+		if w.TTL == 0 {
 			m.ExpiresMs = w.Expires.UnixMilli()
 			own.expires = hlc.Timestamp(0).AddMillis(max(m.ExpiresMs, 0))
 		}

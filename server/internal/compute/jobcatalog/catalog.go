@@ -114,7 +114,8 @@ func (c *Catalog) set(id string, e *Entry) {
 			named = append(named, e.Job)
 		}
 	}
-	if c.named[name] = named; len(named) == 0 {
+	c.named[name] = named
+	if len(named) == 0 {
 		delete(c.named, name)
 	}
 }

@@ -108,7 +108,9 @@ func TestOrdinaryRequestsDoNotVisitFinishedJobs(t *testing.T) {
 }
 
 func TestOneOwnerHasAThousandJobsAndLeavesRoom(t *testing.T) {
-	c, work, ann := New(nil), &locuspb.JobWork{}, share.Claimant{Owner: "ann"}
+	c := New(nil)
+	work := &locuspb.JobWork{}
+	ann := share.Claimant{Owner: "ann"}
 	n := 0
 	for ; c.Admits(ann, work) == nil; n++ {
 		put(t, c, &locuspb.Job{Id: fmt.Sprint(n), Owner: "ann", State: locuspb.JobState_JOB_STATE_RUNNING, Work: work})
@@ -151,7 +153,9 @@ func TestJ6CallersShareOnlyARefreshThatBeginsAfterThem(t *testing.T) {
 }
 
 func TestUnfinishedJobsAreLimitedInBytes(t *testing.T) {
-	c, work, ann := New(nil), &locuspb.JobWork{Argument: make([]byte, 250_000)}, share.Claimant{Owner: "ann"}
+	c := New(nil)
+	work := &locuspb.JobWork{Argument: make([]byte, 250_000)}
+	ann := share.Claimant{Owner: "ann"}
 	n := 0
 	for ; n < 100 && c.Admits(ann, work) == nil; n++ {
 		put(t, c, &locuspb.Job{Id: fmt.Sprint(n), Owner: "ann", State: locuspb.JobState_JOB_STATE_RUNNING, Work: work})

@@ -77,7 +77,8 @@ func (c *Catalog) Outdated(now time.Time, most int) (out []*Entry) {
 	owned, weights := make(map[string][]*Entry), make(map[string]int64)
 	h.due = now.Add(historyTime).UnixMilli()
 	for _, e := range slices.Backward(ended) {
-		if h.due = min(h.due, e.expires()); e.expires() <= now.UnixMilli() {
+		h.due = min(h.due, e.expires())
+		if e.expires() <= now.UnixMilli() {
 			remove(e)
 			continue
 		}

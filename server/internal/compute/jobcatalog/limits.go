@@ -59,7 +59,8 @@ func (c *Catalog) count(e *Entry, n int64) {
 func (c *Catalog) add(l limit, owner string, n int64) {
 	ledger := c.ledger(l)
 	ledger.Add(owner, n)
-	if c.ledgers[l] = ledger; ledger.Total() == 0 {
+	c.ledgers[l] = ledger
+	if ledger.Total() == 0 {
 		delete(c.ledgers, l)
 	}
 }

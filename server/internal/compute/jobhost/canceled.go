@@ -20,7 +20,8 @@ const lastRunWait = 2 * time.Second
 // Replace implements jobs.Cluster. It cancels the tasks of a trigger or schedule before the record says that the job is
 // canceled. An unavailable range does not prevent that state, but the job is not forgotten until all ranges are done.
 func (c jobCluster) Replace(ctx context.Context, id string, old, next []byte) error {
-	before, j := new(locuspb.Job), new(locuspb.Job)
+	before := new(locuspb.Job)
+	j := new(locuspb.Job)
 	if err := errors.Join(proto.Unmarshal(old, before), proto.Unmarshal(next, j)); err != nil {
 		return err
 	}
@@ -41,7 +42,8 @@ func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job, canceledMs int64
 		defer cancel()
 		return h.KV.Task(ctx, t)
 	}
-	names, began := append([]string{api.JobName(j)}, j.FormerNames...), time.Now()
+	names := append([]string{api.JobName(j)}, j.FormerNames...)
+	began := time.Now()
 	for key, id := j.Work.Span.Start, []byte(nil); len(key) > 0; {
 		page, err := do(&locuspb.TaskRequest{Action: locuspb.TaskRequest_LIST, Span: j.Work.Span, Key: key, Id: id, Limit: 1000})
 		if err != nil {
@@ -60,7 +62,8 @@ func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job, canceledMs int64
 			}
 		}
 		if !again {
-			key, id = page.NextKey, page.NextId
+			key = page.NextKey
+			id = page.NextId
 		} else if err := retry.Sleep(ctx, jobPause); err != nil {
 			return err
 		}

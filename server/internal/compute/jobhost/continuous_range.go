@@ -245,10 +245,13 @@ func (w *jobWorker) addUnread(ctx context.Context, o *locuspb.JobOrder, i raftst
 		}
 		if len(page.Changes) == 0 {
 			done = done.After(page, 0)
-		} else if first := page.Changes[0].Timestamp; !page.Existing && len(done) == 1 && done.Span().Equal(api.SpanFromProto(page.Span)) {
-			done, part.Unread = done.Raise(done.Span(), hlc.Timestamp(first)-1), first
 		} else {
-			part.Unread = max(first, uint64(done.Oldest()))
+			first := page.Changes[0].Timestamp
+			if !page.Existing && len(done) == 1 && done.Span().Equal(api.SpanFromProto(page.Span)) {
+				done, part.Unread = done.Raise(done.Span(), hlc.Timestamp(first)-1), first
+			} else {
+				part.Unread = max(first, uint64(done.Oldest()))
+			}
 		}
 	}
 	if done.Resolved() < at && part.Unread == 0 {

@@ -184,7 +184,8 @@ func (h *Host) awaitBeginning(ctx context.Context, j *locuspb.Job) error {
 
 // setContinuousProgress adds a job's progress to its record, from totals as of now.
 func setContinuousProgress(j *locuspb.Job, sum jobs.Total, now hlc.Timestamp) {
-	if j.Frontier = uint64(sum.Frontier); sum.Unread != 0 {
+	j.Frontier = uint64(sum.Frontier)
+	if sum.Unread != 0 {
 		j.LagMs = max(1, now.Sub(sum.Unread).Milliseconds())
 	}
 	if s := j.Work.Options.GetSchedule(); s != nil {

@@ -43,7 +43,8 @@ func (s *continuousRange) Frontier(ctx context.Context, end []byte) (hlc.Timesta
 	part.Work.Span.End = end
 	sum, err := s.w.countNow(ctx, part)
 	f.asked = time.Now()
-	f.reached, f.err = sum.Frontier, err
+	f.reached = sum.Frontier
+	f.err = err
 	return f.reached, f.err
 }
 

@@ -135,7 +135,9 @@ func (h *Host) readPage(ctx context.Context, p *page) ([]*locuspb.Job, error) {
 		}
 		j, _, err := h.Records.Job(ctx, e.ID)
 		if j != nil && j.Created == e.Job.Created {
-			j.SkippedKeys, j.Summary, list[i] = nil, nil, j
+			j.SkippedKeys = nil
+			j.Summary = nil
+			list[i] = j
 		}
 		return err
 	})

@@ -33,7 +33,8 @@ const (
 func (h *Host) checkPipelineJob(ctx context.Context, w *locuspb.JobWork, into keys.Layout) (mapVersion uint32, err error) {
 	def := api.JobPipeline(w)
 	alone := &locuspb.JobWork{Span: api.SpanToProto(into.All())}
-	if api.SetJobOptions(alone, &locuspb.JobOptions{Pipeline: def}); !proto.Equal(w, alone) || ids.KeyspaceID(def.Into) != into.ID {
+	api.SetJobOptions(alone, &locuspb.JobOptions{Pipeline: def})
+	if !proto.Equal(w, alone) || ids.KeyspaceID(def.Into) != into.ID {
 		return 0, &api.InvalidArgumentError{Reason: "a query job must span its whole output keyspace and takes no other options"}
 	}
 	return h.Pipelines.check(ctx, def)
@@ -43,7 +44,10 @@ func (h *Host) checkPipelineJob(ctx context.Context, w *locuspb.JobWork, into ke
 func (h *Host) presentPipeline(j *locuspb.Job, def *locuspb.Pipeline) {
 	span := def.GetSource().GetSpan()
 	id, _ := keys.KeyspaceOf(span.GetStart())
-	j.Into, j.Keyspace, j.Total, j.Keys = j.Keyspace, h.Map.NameOf(id), j.GetRows(), nil
+	j.Into = j.Keyspace
+	j.Keyspace = h.Map.NameOf(id)
+	j.Total = j.GetRows()
+	j.Keys = nil
 	if l, ok := h.Map.Layout(id); ok {
 		j.Keys = userBounds(l, span)
 	}

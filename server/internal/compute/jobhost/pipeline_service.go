@@ -96,7 +96,8 @@ func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsReques
 	}
 	for _, s := range sources {
 		if selector := p.host.Planner.Selector(api.SpanFromProto(s.Span), queryOf(req.Pipeline, s), top, req.Explain, joins...); selector != nil {
-			if all[s] = selector(ctx, ts); req.Explain {
+			all[s] = selector(ctx, ts)
+			if req.Explain {
 				access = append(access, all[s].Access)
 			}
 		}

@@ -46,7 +46,9 @@ func (r *jobRun) followWithProcedure(id ids.RangeID, f *raftstore.Follow) (_ raf
 		}
 		f.Calls.Check = func(*locuspb.Change) error { return failure }
 	}
-	f.Calls.Most, f.Calls.Procedure, f.Calls.Caller = 1, true, r.job.Owner
+	f.Calls.Most = 1
+	f.Calls.Procedure = true
+	f.Calls.Caller = r.job.Owner
 	return raftstore.Followed{}, false
 }
 
@@ -66,7 +68,10 @@ func (r *jobRun) stepWithProcedure(id ids.RangeID, s raftstore.Step) (raftstore.
 		return found, nil
 	}
 	if failure != nil {
-		s.Seen, s.Deadline, s.MaxKeys, s.MaxSkipped = found.Progress, r.deadline(), 1, s.MaxSkipped-found.Skips
+		s.Seen = found.Progress
+		s.Deadline = r.deadline()
+		s.MaxKeys = 1
+		s.MaxSkipped = s.MaxSkipped - found.Skips
 		s.Failed, s.Failure = found.Calls[0].Key, failure
 		out, err = r.steps(id, s, 1)
 	}

@@ -118,7 +118,8 @@ func (h *Host) readChanges(life context.Context, r *recordRange, applied ids.Ind
 func (h *Host) setRecord(life context.Context, r *recordRange, id string, raw []byte) {
 	j := h.coordinators.Set(life, id, raw)
 	h.survey.setJob(id, j)
-	if r.known[id] = true; j == nil {
+	r.known[id] = true
+	if j == nil {
 		delete(r.known, id)
 	}
 }

@@ -39,7 +39,8 @@ func (x *runIndex) add(r *jobRun) (remove func()) {
 	return func() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		if delete(runs, r); len(runs) == 0 {
+		delete(runs, r)
+		if len(runs) == 0 {
 			all.Delete(r.keyspace())
 		}
 	}

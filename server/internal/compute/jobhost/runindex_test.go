@@ -72,7 +72,10 @@ func TestJ5ARunLooksOnlyAtItsOwnRanges(t *testing.T) {
 			work := func(led ids.RangeID, changes ...keys.Span) []int {
 				synctest.Wait()
 				store.Lock()
-				store.led, store.changes, store.looks, store.steps = led, changes, 0, 0
+				store.led = led
+				store.changes = changes
+				store.looks = 0
+				store.steps = 0
 				store.Unlock()
 				for range 20 {
 					w.wakeRuns()

@@ -494,7 +494,9 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 			break
 		}
 		// Permission to skip changes applies to one Resume only. An idle range's frontier is below the time of an earlier Resume.
-		next.Wanted, next.Restart, next.RestartExisting = running, 0, false
+		next.Wanted = running
+		next.Restart = 0
+		next.RestartExisting = false
 		if err := h.checkResume(ctx, j, req); err != nil {
 			return nil, err
 		}

@@ -40,7 +40,11 @@ func (h *Host) ClaimSink(ctx context.Context, by jobcatalog.Caller, req *locuspb
 			if sinkOwned(state, now) {
 				return false
 			}
-			state.Run, state.Process, state.Sequence, state.Pending, state.WaitsFor = state.Run+1, req.Process, 0, 0, ""
+			state.Run = state.Run + 1
+			state.Process = req.Process
+			state.Sequence = 0
+			state.Pending = 0
+			state.WaitsFor = ""
 		}
 		state.Deadline = max(state.Deadline, uint64(now.Add(time.Duration(req.LeaseMs)*time.Millisecond)))
 		return true
@@ -84,7 +88,9 @@ func (h *Host) ReportSink(ctx context.Context, by jobcatalog.Caller, req *locusp
 // take applies a report of the owner.
 func (r *sinkRecords) take(req *locuspb.ReportSinkRequest, now hlc.Timestamp) {
 	state := r.state
-	state.Sequence, state.Pending, state.WaitsFor = req.Sequence, req.Pending, req.WaitsFor
+	state.Sequence = req.Sequence
+	state.Pending = req.Pending
+	state.WaitsFor = req.WaitsFor
 	state.Deadline = uint64(now.Add(time.Duration(req.LeaseMs) * time.Millisecond))
 	if req.LeaseMs == 0 {
 		state.Process = 0

@@ -102,7 +102,8 @@ func (r *jobRun) admit(id ids.RangeID, unspent int) (most int, ok bool) {
 	if r.limiter.Limit() == rate.Inf {
 		return 0, true
 	}
-	if most = r.limiter.Burst(); unspent > 0 {
+	most = r.limiter.Burst()
+	if unspent > 0 {
 		return min(unspent, most), true // the rate may have been lowered since
 	}
 	return most, r.limiter.WaitN(r.ctx, most) == nil
@@ -159,7 +160,9 @@ type stepAnswer struct {
 func (r *jobRun) steps(id ids.RangeID, next raftstore.Step, most int) (raftstore.StepResult, error) {
 	var before chan stepAnswer // of the step before the newest
 	for taken := 1; ; taken++ {
-		s, answered, ahead := next, make(chan stepAnswer, 1), make(chan raftstore.Progress, 1)
+		s := next
+		answered := make(chan stepAnswer, 1)
+		ahead := make(chan raftstore.Progress, 1)
 		if taken < most {
 			s.Ahead = func(p raftstore.Progress) { ahead <- p }
 		}
@@ -175,7 +178,8 @@ func (r *jobRun) steps(id ids.RangeID, next raftstore.Step, most int) (raftstore
 		var a stepAnswer
 		select {
 		case next.Seen = <-ahead:
-			if before = answered; !r.over() {
+			before = answered
+			if !r.over() {
 				continue
 			}
 			a = r.await(answered)

@@ -70,7 +70,8 @@ type shortSteps struct {
 
 func (s *shortSteps) Step(_ ids.RangeID, _ *raftstore.Step, done func(raftstore.StepResult, error)) {
 	out := raftstore.StepResult{Keys: 1}
-	if s.left--; s.left > 0 {
+	s.left--
+	if s.left > 0 {
 		out.Next = []byte("next")
 	}
 	done(out, nil)

@@ -405,7 +405,9 @@ func newJobRun(w *jobWorker, g *jobLease, j *locuspb.Job) *jobRun {
 		sum, err := w.countNow(ctx, j)
 		return sum.Skipped, len(w.Map.Nodes()), err
 	}
-	r.mu.news, r.mu.active, r.mu.working = make(chan struct{}), make(map[ids.RangeID]bool), true
+	r.mu.news = make(chan struct{})
+	r.mu.active = make(map[ids.RangeID]bool)
+	r.mu.working = true
 	r.mu.waitsFor = make(map[ids.RangeID]string)
 	return r
 }
@@ -450,7 +452,9 @@ func pollOf(o *locuspb.JobOrder) time.Duration {
 func (r *jobRun) report(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
 	timer := time.NewTimer(pollOf(o))
 	defer timer.Stop()
-	late, revision, rests := false, o.Job.Revision, o.RestMs > 0
+	late := false
+	revision := o.Job.Revision
+	rests := o.RestMs > 0
 	for {
 		r.mu.Lock()
 		news := r.mu.news
@@ -459,7 +463,9 @@ func (r *jobRun) report(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobRe
 			out := &locuspb.JobReport{Parts: slices.Clone(r.mu.done), Working: r.mu.working, Clock: uint64(r.w.Clock.Hint())}
 			out.Resting = rests && !r.mu.asks
 			if f := r.mu.failure; f != nil {
-				out.Error, out.FailedKey, out.Lost = f.Error, f.FailedKey, f.Lost
+				out.Error = f.Error
+				out.FailedKey = f.FailedKey
+				out.Lost = f.Lost
 			}
 			if !r.mu.working {
 				r.mu.told, r.mu.toldDone = revision, len(r.mu.done)
@@ -496,7 +502,9 @@ func (r *jobRun) loop() {
 	var left []raftstore.RangeInfo // led here, and not done
 	for !r.over() {
 		r.mu.Lock()
-		news, stale, remains := r.mu.news, r.mu.stale, r.remainsLocked()
+		news := r.mu.news
+		stale := r.mu.stale
+		remains := r.remainsLocked()
 		r.mu.stale = false
 		r.mu.Unlock()
 		if remains < 0 {

@@ -223,7 +223,9 @@ func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locusp
 // settle lets the calls of the last run count, with an outcome.
 func (b *batch) settle(err error) {
 	for _, c := range b.made {
-		c.usage.Discarded, c.usage.Err, c.usage.LeftHome = false, err, "in the background"
+		c.usage.Discarded = false
+		c.usage.Err = err
+		c.usage.LeftHome = "in the background"
 	}
 }
 

@@ -253,7 +253,8 @@ func (c *call) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb
 		timeline.From(ctx).Enter(timeline.LockWait) // for the pause before the next run
 		return nil, api.FromProto(resp.Error)
 	}
-	if c.answer = resp; !c.committed(resp) {
+	c.answer = resp
+	if !c.committed(resp) {
 		return nil, errAnswered
 	}
 	return resp, nil

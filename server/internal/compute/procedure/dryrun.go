@@ -23,7 +23,9 @@ func (c *call) describe(ctx context.Context, t *locuspb.TransactRequest) (failed
 			err = cluster.ProtectedKey(l.ID, *key)
 		}
 		failed = cmp.Or(failed, err)
-		e.Keyspace, *key, c.result.Effects = cluster.NameOf(l.ID), (*key)[l.HeaderLen():], append(c.result.Effects, e)
+		e.Keyspace = cluster.NameOf(l.ID)
+		*key = (*key)[l.HeaderLen():]
+		c.result.Effects = append(c.result.Effects, e)
 	}
 	for _, m := range t.Mutations {
 		add(&locuspb.Effect{Write: m}, &m.Key)

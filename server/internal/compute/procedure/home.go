@@ -26,7 +26,8 @@ import (
 // triesHome reports whether a call should first run in the sequencer of its home range.
 func (c *call) triesHome() bool {
 	f, ok := c.function.(interface{ IsInline() bool })
-	if c.left = "not tried"; !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.limit < hometx.MaxBytes {
+	c.left = "not tried"
+	if !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.limit < hometx.MaxBytes {
 		return false
 	}
 	// The check also moves the clock above the time at which the keyspace got its name, as that of a read does.
@@ -51,13 +52,16 @@ func (c *call) startAtHome(ctx context.Context, done func(*locuspb.Response)) {
 		if raftstore.LeftHome(resp) {
 			c.r.stats.left.Add(1)
 			c.account()
-			c.last, c.result, c.asked = nil, nil, true
+			c.last = nil
+			c.result = nil
+			c.asked = true
 			if err := c.r.startLoop(ctx, c, done); err != nil {
 				done(kvclient.ErrorResponse(err))
 			}
 			return
 		}
-		if c.conclude(resp); c.last != nil && !c.usage.Discarded {
+		c.conclude(resp)
+		if c.last != nil && !c.usage.Discarded {
 			c.r.stats.atHome.Add(1)
 		}
 		done(resp)
@@ -95,7 +99,8 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 		p.habit.Note(Left)
 		return nil, raftstore.ErrLeftHome
 	}
-	if p.habit.Note(Stayed); err != nil {
+	p.habit.Note(Stayed)
+	if err != nil {
 		return nil, api.FromProto(p.fail(functions.WithLog(err, &p.last.Log)))
 	}
 	return p.result, nil
@@ -123,7 +128,8 @@ func (p *atHome) address(m txn.Message) *locuspb.Message {
 		return nil
 	}
 	sent := message.Of(m, l.Encode(m.Key))
-	if sent.Caller = p.req.GetProcedure().Caller; p.r.Functions.CheckMessage(sent) != nil {
+	sent.Caller = p.req.GetProcedure().Caller
+	if p.r.Functions.CheckMessage(sent) != nil {
 		return nil
 	}
 	return sent

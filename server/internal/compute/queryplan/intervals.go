@@ -180,14 +180,16 @@ func (known intervals) path(x tables.Index) path {
 				matches = append(matches, match{m.equal, span})
 			}
 		}
-		if p.matches = matches; slices.ContainsFunc(spans, func(s keys.Span) bool { return len(s.Start) == 0 || !s.Equal(only(s.Start)) }) {
+		p.matches = matches
+		if slices.ContainsFunc(spans, func(s keys.Span) bool { return len(s.Start) == 0 || !s.Equal(only(s.Start)) }) {
 			p.score += 2
 			break
 		}
 		for i, m := range matches {
 			matches[i] = match{slices.Concat(m.equal, m.next.Start), anything}
 		}
-		p.fixed, p.score = p.fixed+1, p.score+max(3, 5-len(spans))
+		p.fixed = p.fixed + 1
+		p.score = p.score + max(3, 5-len(spans))
 	}
 	return p
 }

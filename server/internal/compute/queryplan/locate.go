@@ -48,7 +48,8 @@ func (p *Planner) Locate(ctx context.Context, span keys.Span, table string, at h
 
 // RunSelector is Selector for what Locate leaves of the span of a run. q is nil unless the run is a query.
 func (p *Planner) RunSelector(req *locuspb.RunRequest, q *api.Query) gateway.Selector {
-	span, table := api.SpanFromProto(req.Span), cmp.Or(req.Table, operators.TableOf(q))
+	span := api.SpanFromProto(req.Span)
+	table := cmp.Or(req.Table, operators.TableOf(q))
 	if table == "" {
 		return p.Selector(span, q, nil, req.Explain)
 	}

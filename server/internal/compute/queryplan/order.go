@@ -41,9 +41,11 @@ func (s *source) inOrder(p path, key []tables.Field) (w path) {
 			if f != all[next] || len(settled) > p.fixed && p.reverse == s.top.Ascending[i] {
 				return w
 			}
-			settled, p.reverse = append(settled, f), !s.top.Ascending[i]
+			settled = append(settled, f)
+			p.reverse = !s.top.Ascending[i]
 		}
-		if p.ordered = i + 1; len(settled) > p.fixed {
+		p.ordered = i + 1
+		if len(settled) > p.fixed {
 			w = p
 		}
 	}
@@ -55,11 +57,14 @@ func (s *source) inOrder(p path, key []tables.Field) (w path) {
 // A null sorts last in a query, but first or as zero in an index. So only records without nulls count, which all later
 // entries sort after. Those that tie with the last one are read too, because the query orders them by more columns.
 func (s *source) keysOf(ctx context.Context, p path, q tables.Query) iter.Seq2[[]byte, error] {
-	if q.Reverse = p.reverse; p.ordered == 0 {
+	q.Reverse = p.reverse
+	if p.ordered == 0 {
 		return s.table.Keys(tableclient.Reader(ctx, s.db, s.at, client.KeysOnly()), q)
 	}
 	return func(yield func([]byte, error) bool) {
-		spare, wanted, last := p.spare, int(s.top.Rows), []byte(nil)
+		spare := p.spare
+		wanted := int(s.top.Rows)
+		last := []byte(nil)
 		for q.Limit = wanted + 1; ; q.Limit = min(2*q.Limit, maxOrdered) {
 			rows, next, err := s.table.Step(tableclient.Reader(ctx, s.db, s.at), q)
 			for _, row := range rows {
@@ -69,7 +74,8 @@ func (s *source) keysOf(ctx context.Context, p path, q tables.Query) iter.Seq2[[
 					return
 				}
 				if selected && wanted > 0 && s.span.Contains(s.layout.Encode(key)) {
-					wanted, last = wanted-1, rank
+					wanted = wanted - 1
+					last = rank
 				} else {
 					spare--
 				}
@@ -77,7 +83,8 @@ func (s *source) keysOf(ctx context.Context, p path, q tables.Query) iter.Seq2[[
 			if next != "" && spare < 0 {
 				err = errors.New("it gives the order, but its first records do not decide the result")
 			}
-			if q.Cursor = next; err != nil && !yield(nil, err) || next == "" {
+			q.Cursor = next
+			if err != nil && !yield(nil, err) || next == "" {
 				return
 			}
 		}

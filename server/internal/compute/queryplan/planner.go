@@ -120,12 +120,14 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 	if s.table, err = tables.Open(name); err != nil {
 		return nil, err
 	}
-	s.db, s.at = db, client.AtTimestamp(client.Timestamp(at))
+	s.db = db
+	s.at = client.AtTimestamp(client.Timestamp(at))
 	spec, err := s.table.Describe(tableclient.Reader(ctx, db, s.at))
 	if err != nil {
 		return nil, err
 	}
-	if s.spec = spec; spec.Moving {
+	s.spec = spec
+	if spec.Moving {
 		return nil, errors.New("the table is being partitioned")
 	}
 	if !spec.Protected {
@@ -164,13 +166,15 @@ func (s *source) choose(spec tables.Spec, known intervals, primary path) (paths 
 	if primary.fixed == len(spec.Key) || len(primary.matches) == 0 {
 		return paths, "the condition gives the whole primary key"
 	}
-	best, why := s.inOrder(primary, spec.Key), "the condition bounds the first field of no index"
+	best := s.inOrder(primary, spec.Key)
+	why = "the condition bounds the first field of no index"
 	partition := 0 // its score, if the span has only one, whichever index is used
 	if s.table.Partitioned() && !spec.Colocated && primary.fixed > 0 && len(known[spec.Key[0].Name]) == 1 {
 		partition = 4
 	}
 	for _, x := range spec.Indexes {
-		p, gaps := known.path(x), x.Sparse && slices.ContainsFunc(x.Fields, known.mayBeEmpty)
+		p := known.path(x)
+		gaps := x.Sparse && slices.ContainsFunc(x.Fields, known.mayBeEmpty)
 		if x.ArrayField() >= p.fixed { // it has no entry for an empty array
 			continue
 		}
@@ -198,7 +202,8 @@ func (s *source) choose(spec tables.Spec, known intervals, primary path) (paths 
 		}
 	}
 	slices.SortStableFunc(paths, func(a, b path) int { return b.score - a.score })
-	if best.spare = maxOrdered; best.ordered == 0 {
+	best.spare = maxOrdered
+	if best.ordered == 0 {
 		return paths, why
 	} else if primary.score > best.score || len(paths) > 0 && paths[0].score > best.score { // there is a good alternative
 		best.spare = int(s.top.Rows)

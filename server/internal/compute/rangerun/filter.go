@@ -41,10 +41,12 @@ func (w *work) ofTable(b raftstore.Batch) raftstore.Batch {
 	if !w.mixed() {
 		return b
 	}
-	kept, owns := raftstore.Batch{Bytes: b.Bytes, End: keys.Next(w.layout.Encode(lastKey(b.Packed)))}, w.owner()
+	kept := raftstore.Batch{Bytes: b.Bytes, End: keys.Next(w.layout.Encode(lastKey(b.Packed)))}
+	owns := w.owner()
 	for r := packed.NewReader(b.Packed); r.Next(); {
 		if owns(r.Key()) {
-			kept.Packed, kept.Records = append(kept.Packed, r.Record()...), kept.Records+1
+			kept.Packed = append(kept.Packed, r.Record()...)
+			kept.Records = kept.Records + 1
 		}
 	}
 	return kept

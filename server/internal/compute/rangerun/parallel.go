@@ -170,7 +170,8 @@ func (p *fanOut) feed(log *host.Log, t *task, acc udf.Accumulator) error {
 			return err
 		}
 		for from, to := 0, 0; from < chunk.Len(); from = to {
-			if to = from + 1; fast && chunk.HasColumns() && !p.needs.Records {
+			to = from + 1
+			if fast && chunk.HasColumns() && !p.needs.Records {
 				to = chunk.Len()
 			}
 			b, asked := chunk.Batch(from, to), time.Now()
@@ -181,13 +182,15 @@ func (p *fanOut) feed(log *host.Log, t *task, acc udf.Accumulator) error {
 				return err
 			}
 			t.count(b)
-			if fast = time.Since(asked) < slowBatch*time.Duration(to-from); to < chunk.Len() && overdue(cellTime) {
+			fast = time.Since(asked) < slowBatch*time.Duration(to-from)
+			if to < chunk.Len() && overdue(cellTime) {
 				t.chunks, t.stopped = nil, b.End
 				return nil
 			}
 			p.runner.yield()
 		}
-		if chunk.Release(); i+1 < len(t.chunks) && overdue(workTime) {
+		chunk.Release()
+		if i+1 < len(t.chunks) && overdue(workTime) {
 			t.chunks, t.stopped = t.chunks[:i+1], chunk.Describe(0, chunk.Len()).End
 			return nil
 		}
@@ -221,7 +224,8 @@ func (p *fanOut) collect(left int) error {
 // pop waits for the first task of the queue, and accounts for the resources that it has used.
 func (p *fanOut) pop() *task {
 	t := p.queue[0]
-	if p.queue[0], p.queue = nil, p.queue[1:]; t.done != nil {
+	p.queue[0], p.queue = nil, p.queue[1:]
+	if t.done != nil {
 		<-t.done
 	}
 	p.resp.Fuel += t.fuel

@@ -148,7 +148,9 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 	// the run began.
 	now := r.clock.Now()
 	if !r.tooLargeForNewest(w) {
-		w.newest, w.minExpiry, w.maxBytes = true, now, min(req.WorkBytes, newestBytes)
+		w.newest = true
+		w.minExpiry = now
+		w.maxBytes = min(req.WorkBytes, newestBytes)
 		if !r.clock.Anchored() {
 			w.minExpiry = math.MaxUint64 // the time is unknown, so any record with an expiry may have expired
 		}
@@ -168,7 +170,10 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 	if err != nil {
 		return nil, err
 	}
-	w.view, w.newest, w.minExpiry, w.maxBytes = again, false, 0, req.WorkBytes
+	w.view = again
+	w.newest = false
+	w.minExpiry = 0
+	w.maxBytes = req.WorkBytes
 	return r.part(ctx, f, w)
 }
 
@@ -357,7 +362,9 @@ func (w *work) mapPage(ctx context.Context, f udf.Mapper) error {
 		return err
 	}
 	defer m.Close()
-	size, limit, enough := 0, int(min(w.req.PageBytes, maxPage)), w.workload()
+	size := 0
+	limit := int(min(w.req.PageBytes, maxPage))
+	enough := w.workload()
 	err = w.eachBatch(ctx, w.scanFor(m), func(b raftstore.Batch) (bool, error) {
 		outputs, err := mapBatch(ctx, m, b)
 		if err != nil {

@@ -21,7 +21,9 @@ func (w *work) scanSelected(f func(raftstore.Batch) bool) error {
 		}
 		if found {
 			b.Packed = packed.Append(b.Packed, key[w.layout.HeaderLen():], value, 0, 0)
-			b.Records, b.Bytes, b.Decoded = b.Records+1, len(b.Packed), true
+			b.Records = b.Records + 1
+			b.Bytes = len(b.Packed)
+			b.Decoded = true
 		}
 		if b.Bytes >= selectedBytes || b.Records > 0 && i == len(w.req.Keys)-1 {
 			if !f(b) {

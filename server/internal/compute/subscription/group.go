@@ -77,7 +77,8 @@ func (s *Service) lead(ctx context.Context, g *group) error {
 	defer func() { s.tracker.release(w) }()
 	afterFailure := retry.Backoff{First: time.Second, Longest: 10 * time.Minute}
 	for rerun := false; ctx.Err() == nil; rerun = true {
-		began, read := time.Now(), &reads{expires: hlc.Max}
+		began := time.Now()
+		read := &reads{expires: hlc.Max}
 		at, err := s.run(ctx, g, rerun, read)
 		if err != nil {
 			return err
@@ -108,7 +109,9 @@ func (s *Service) run(ctx context.Context, g *group, rerun bool, read *reads) (h
 	defer leave()
 	s.mu.Lock()
 	members, call := maps.Clone(g.members), proto.CloneOf(g.call)
-	g.functions, g.created, g.named = s.c.Map.FunctionsTag(), s.c.Map.LastKeyspaceID(), s.c.Map.LastNamed()
+	g.functions = s.c.Map.FunctionsTag()
+	g.created = s.c.Map.LastKeyspaceID()
+	g.named = s.c.Map.LastNamed()
 	mailbox.Clear(g.wake)
 	s.mu.Unlock()
 	// A node that is cut off may wait for ever for the module.

@@ -75,7 +75,9 @@ type user struct {
 func New(c Config) *Service {
 	s := &Service{c: c, tracker: tracker{ranges: c.Map, client: c.Client}}
 	s.pool = share.NewPool(share.Limit{Name: "subscriptions", Max: share.Each(perUser), Cure: "end some with locus activity end; each counts once per 64 KiB"})
-	s.mu.users, s.tracker.mu.watches, s.tracker.mu.feeds = map[string]*user{}, map[spanID]*watch{}, map[string][]*feed{}
+	s.mu.users = map[string]*user{}
+	s.tracker.mu.watches = map[spanID]*watch{}
+	s.tracker.mu.feeds = map[string][]*feed{}
 	return s
 }
 
@@ -84,7 +86,8 @@ func (s *Service) Usage() []share.Usage { return []share.Usage{s.pool.Usage()} }
 
 // Serve sends the states of a view to the caller of ctx, and returns why the subscription has ended.
 func (s *Service) Serve(ctx context.Context, req *locuspb.SubscribeRequest, send func(*locuspb.SubscribeResponse) error) error {
-	by, units := authorize.ClaimantOf(ctx), int64(0)
+	by := authorize.ClaimantOf(ctx)
+	units := int64(0)
 	defer func() { s.pool.Give(by.Owner, units) }()
 	grow := func(size int) (err error) {
 		if more := int64(1+(req.Call.SizeVT()+len(req.Digest)+size)/unitBytes) - units; more > 0 {
@@ -113,7 +116,8 @@ func (s *Service) Serve(ctx context.Context, req *locuspb.SubscribeRequest, send
 			} else if err == nil && first { // the client waits to hear that it is up to date
 				err = send(&locuspb.SubscribeResponse{Timestamp: st.Timestamp, Digest: st.Digest})
 			}
-			if last = st.Digest; err != nil {
+			last = st.Digest
+			if err != nil {
 				return err
 			}
 		}
@@ -132,7 +136,9 @@ func (s *Service) join(ctx context.Context, owner string, q *locuspb.CallRequest
 	}
 	u := cmp.Or(s.mu.users[owner], &user{groups: map[[sha256.Size]byte]*group{}, turns: make(chan struct{}, maxTurns)})
 	g := cmp.Or(u.groups[name], &group{call: q, user: u, lead: make(chan struct{}, 1), wake: make(chan struct{}, 1), members: members{}})
-	s.mu.users[owner], u.groups[name], g.members[sub] = u, g, end
+	s.mu.users[owner] = u
+	u.groups[name] = g
+	g.members[sub] = end
 	mailbox.Put(g.wake, struct{}{})
 	s.Open.Add(1)
 	s.serving.Go(func() {
@@ -140,7 +146,8 @@ func (s *Service) join(ctx context.Context, owner string, q *locuspb.CallRequest
 		s.Open.Add(-1)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if delete(g.members, sub); len(g.members) == 0 {
+		delete(g.members, sub)
+		if len(g.members) == 0 {
 			delete(u.groups, name)
 		}
 		if len(u.groups) == 0 {
@@ -160,7 +167,8 @@ func (s *Service) drains() bool {
 func (s *Service) Review() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	drains, m := s.drains(), s.c.Map
+	drains := s.drains()
+	m := s.c.Map
 	for _, u := range s.mu.users {
 		for _, g := range u.groups {
 			if drains {

@@ -78,7 +78,8 @@ type feed struct {
 // watch begins to wait for a change above at. The caller must release the watch. REQUIRES: the spans come from widen.
 func (t *tracker) watch(spans []keys.Span, at hlc.Timestamp) *watch {
 	ctx, fire := context.WithCancel(context.Background())
-	w, hulls := &watch{at: at, stale: ctx.Done(), fire: fire}, t.hulls(spans)
+	w := &watch{at: at, stale: ctx.Done(), fire: fire}
+	hulls := t.hulls(spans)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, span := range spans {
@@ -146,13 +147,15 @@ func (t *tracker) follow(ctx context.Context, f *feed, done frontier.Frontier, u
 	t.polling.Go(func() {
 		for range retry.Pace(ctx, pollInterval) {
 			req := done.Request()
-			if req.Watch = activity.Unlisted; upTo == hlc.Max {
+			req.Watch = activity.Unlisted
+			if upTo == hlc.Max {
 				req.WaitMs = pollWait.Milliseconds()
 			} else if req.UpTo == 0 {
 				req.UpTo = uint64(upTo)
 			}
 			answer := t.poll(ctx, req)
-			page, covered := answer.Response.GetChanges(), answer.Covered
+			page := answer.Response.GetChanges()
+			covered := answer.Covered
 			split := !covered.ContainsSpan(api.SpanFromProto(req.Span))
 			if answer.Err != nil || split && len(t.ranges.Tile(f.span)) > maxFeedRanges {
 				giveUp()
@@ -215,7 +218,8 @@ func (t *tracker) release(w *watch) {
 	defer t.mu.Unlock()
 	t.retire(w)
 	for _, f := range w.feeds {
-		if delete(f.watches, w); len(f.watches) == 0 {
+		delete(f.watches, w)
+		if len(f.watches) == 0 {
 			t.end(f)
 		}
 	}
@@ -228,7 +232,8 @@ func (t *tracker) end(f *feed) {
 		w.fire()
 	}
 	rest := slices.DeleteFunc(t.mu.feeds[f.place], func(other *feed) bool { return other == f })
-	if t.mu.feeds[f.place] = rest; len(rest) == 0 {
+	t.mu.feeds[f.place] = rest
+	if len(rest) == 0 {
 		delete(t.mu.feeds, f.place)
 	}
 }

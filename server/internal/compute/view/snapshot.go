@@ -54,7 +54,8 @@ func (s *snapshot) readDefinitions(key []byte) {
 func (s *snapshot) remember(keyspace string, key, value []byte) {
 	const entryBytes = 64
 	if size := s.knownBytes + entryBytes + len(key) + len(value); size <= procedure.CallBytes {
-		s.known[[2]string{keyspace, string(key)}], s.knownBytes = bytes.Clone(value), size
+		s.known[[2]string{keyspace, string(key)}] = bytes.Clone(value)
+		s.knownBytes = size
 	}
 }
 

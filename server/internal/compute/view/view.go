@@ -118,7 +118,8 @@ func (r *Runner) serve(ctx context.Context, req *locuspb.Request, f functions.Fu
 		resp = c.runOnSnapshot(ctx, hlc.Timestamp(req.Token), read)
 	}
 	result, failure := redact.Outcome(q, resp.GetCall(), resp.Error)
-	if resp.Error = failure; result != nil {
+	resp.Error = failure
+	if result != nil {
 		resp.Result = &locuspb.Response_Call{Call: result}
 	}
 	return resp
@@ -224,7 +225,8 @@ func (c *call) runOnSnapshot(ctx context.Context, atLeast hlc.Timestamp, read ob
 	if err != nil {
 		return c.respond(nil, 0, err)
 	}
-	if c.left = "subscription"; read == nil {
+	c.left = "subscription"
+	if read == nil {
 		c.left = "another range or keyspace, a lock, or size"
 	}
 	var result *locuspb.CallResponse
@@ -241,7 +243,9 @@ func (c *call) runOnSnapshot(ctx context.Context, atLeast hlc.Timestamp, read ob
 
 // run runs the function once, and records its usage and its log. in is the range of a run at home.
 func (c *call) run(ctx context.Context, from txn.Reader, in ids.RangeID) (*locuspb.CallResponse, error) {
-	caller, tx, began := c.r.c.Principal(c.q.Caller), fulltx.ReadOnly(from), time.Now()
+	caller := c.r.c.Principal(c.q.Caller)
+	tx := fulltx.ReadOnly(from)
+	began := time.Now()
 	if functions.AsCaller(c.function) {
 		tx = caller.Restrict(ctx, tx, c.r.c.Refetch)
 	}

@@ -45,7 +45,9 @@ const (
 	// compaction that rewrites all of it.
 	smallestDisk = 2e9
 	// A segment of the Raft log takes at most 1/logSegmentShare of the disk, within these bounds.
-	mostLogSegment, leastLogSegment, logSegmentShare = 64 << 20, 8 << 20, 64
+	mostLogSegment  = 64 << 20
+	leastLogSegment = 8 << 20
+	logSegmentShare = 64
 )
 
 // Disk watches the free space of this node's Store. The store is nearly full when less than the limit is free, and
@@ -215,7 +217,8 @@ func (r *Admission) fullReplica(d *topology.Descriptor) (fullest *api.DiskFullEr
 	own, others := r.Disk.State(), r.Map.NearlyFull()
 	for _, rep := range d.Replicas {
 		var full *api.DiskFullError
-		if n := others[rep.Store]; rep.Store == r.Self && own.NearlyFull {
+		n := others[rep.Store]
+		if rep.Store == r.Self && own.NearlyFull {
 			full = &api.DiskFullError{Store: uint64(r.Self), Free: int64(own.Available), Limit: int64(own.Limit)}
 		} else if rep.Store != r.Self && n != nil {
 			full = &api.DiskFullError{Store: uint64(rep.Store), Free: int64(n.AvailableBytes), Limit: int64(n.MinFreeBytes)}

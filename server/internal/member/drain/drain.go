@@ -160,7 +160,8 @@ func (d *Drainer) Run(ctx context.Context) {
 		}
 		for (d.asked.Load() || d.Slow()) && !d.stopping.Load() && ctx.Err() == nil {
 			pause := drainPoll
-			if h.stepPage(time.Now(), d.Store); h.underWay() {
+			h.stepPage(time.Now(), d.Store)
+			if h.underWay() {
 				pause = handOverPoll
 			}
 			_ = retry.Sleep(ctx, pause)

@@ -95,7 +95,9 @@ func TestLeasesAreHandedOverEvenly(t *testing.T) {
 	require.True(t, r.after(time.Millisecond))
 	require.Len(t, r.asked, 6, "the transfers are under way")
 	for i, to := range r.asked {
-		r.ranges[i].Leader, r.ranges[i].Leaseholder, r.ranges[i].Term = to, false, 6
+		r.ranges[i].Leader = to
+		r.ranges[i].Leaseholder = false
+		r.ranges[i].Term = 6
 	}
 	require.False(t, r.after(time.Millisecond))
 	logged := r.log.List(&locuspb.PlacementLogRequest{RangeId: 2})
@@ -138,7 +140,9 @@ func TestWhoGetsNoLease(t *testing.T) {
 
 func TestLeasesAreHandedToTheirZone(t *testing.T) {
 	r := newHandOverRig(3)
-	r.lease.Zone, r.nodes[2].Zone, r.nodes[3].Zone = "a", "b", "a"
+	r.lease.Zone = "a"
+	r.nodes[2].Zone = "b"
+	r.nodes[3].Zone = "a"
 	r.ranges[2].Progress[2].Active = false
 	r.after(0)
 	require.Equal(t, []ids.StoreID{3, 3, 2}, r.asked)
@@ -147,7 +151,10 @@ func TestLeasesAreHandedToTheirZone(t *testing.T) {
 func TestLeasesAreHandedToTheirRegionUnlessItIsSlow(t *testing.T) {
 	for slow, want := range map[string][]ids.StoreID{"": {3, 3, 3}, "its disk is slow": {2, 2}} {
 		r := newHandOverRig(3)
-		r.lease.Region, r.nodes[2].Region, r.nodes[3].Region, r.nodes[3].Slow = "eu", "us", "eu", slow
+		r.lease.Region = "eu"
+		r.nodes[2].Region = "us"
+		r.nodes[3].Region = "eu"
+		r.nodes[3].Slow = slow
 		r.ranges[2].Progress[1].Active = false
 		r.after(0)
 		require.Equal(t, want, r.asked)

@@ -117,7 +117,9 @@ func (h *DriverHost) Open(number ids.Term) *term {
 	r := &records{ctx: ctx, system: h.KV, spawn: h.wg.Go}
 	began := time.Now()
 	options := h.Options
-	options.Self, options.Records, options.Eraser = h.Self(), r, r
+	options.Self = h.Self()
+	options.Records = r
+	options.Eraser = r
 	options.Now = placement.Awake(func() time.Duration { return time.Since(began) }, 10*DriverPeriod)
 	options.OnOperator = func(op *locuspb.Operator) {
 		h.Log.Debug("operator planned", "range", op.RangeId, "reason", op.Reason)

@@ -31,7 +31,9 @@ func (u *heartbeatFailures) note(now time.Duration, err error, log *slog.Logger)
 	case err == nil:
 		u.waiting, u.since = false, now
 	case !u.waiting:
-		u.waiting, u.since, u.next = true, now, now+firstWarning
+		u.waiting = true
+		u.since = now
+		u.next = now + firstWarning
 	case now >= u.next:
 		log.Warn("no placement driver answers this node", "for", (now - u.since).Round(time.Second), "error", err)
 		u.next = now + warningInterval

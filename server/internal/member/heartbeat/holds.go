@@ -48,7 +48,8 @@ func (h *holdTracker) update(s holdStore, m *locuspb.Holds) {
 		holds[i] = raftstore.Hold{Timestamp: hlc.Timestamp(x.Timestamp), Deadline: hlc.Timestamp(x.Deadline), Yields: x.Yields}
 	}
 	h.seen, h.kept = m.Version, m.Version
-	if h.from = s.Retain(holds); len(holds) == 0 {
+	h.from = s.Retain(holds)
+	if len(holds) == 0 {
 		h.kept, h.from = 0, 0
 	}
 }

@@ -57,7 +57,8 @@ func (c *pagedCluster) Load(span keys.Span, done func([]placement.Record, error)
 
 func (c *pagedCluster) Write(w *locuspb.WriteRequest, done func(error)) {
 	for _, m := range w.Mutations {
-		if c.records[string(m.Key)] = m.Value; m.Delete {
+		c.records[string(m.Key)] = m.Value
+		if m.Delete {
 			delete(c.records, string(m.Key))
 		}
 	}
@@ -271,7 +272,9 @@ func TestHeartbeatsDoNotGrowWithTheCluster(t *testing.T) {
 			func() { // a split
 				left, right := last.Clone(), last.Clone()
 				left.Span.End, left.Epoch.Bounds = keys.KeyspacePrefix(2), 2
-				right.ID, right.Span.Start, right.Epoch.Bounds = last.ID+1, left.Span.End, 2
+				right.ID = last.ID + 1
+				right.Span.Start = left.Span.End
+				right.Epoch.Bounds = 2
 				for _, n := range c.nodes {
 					n.ranges = append(n.ranges, n.ranges[size-1])
 					n.ranges[size-1].Descriptor, n.ranges[size].Descriptor = left, right

@@ -100,7 +100,8 @@ func (b *reportBuilder) hurries() bool { return b.round == 0 || len(b.urgent.lis
 
 // build adds the next page to a heartbeat.
 func (b *reportBuilder) build(req *locuspb.HeartbeatRequest) *draft {
-	if req.Base = b.base; b.base == 0 {
+	req.Base = b.base
+	if b.base == 0 {
 		*b = reportBuilder{
 			store: b.store, load: b.load, whole: b.whole, told: map[ids.RangeID]replicaReport{}, restless: map[ids.RangeID]bool{},
 		}
@@ -124,7 +125,11 @@ func (b *reportBuilder) build(req *locuspb.HeartbeatRequest) *draft {
 	case b.base == 0:
 		req.Holding, req.Added = req.Added, nil
 	case b.whole && len(req.Added)+len(req.Removed) > 0:
-		b.base, req.Leading, req.Released, req.Added, req.Removed = 0, nil, nil, nil, nil
+		b.base = 0
+		req.Leading = nil
+		req.Released = nil
+		req.Added = nil
+		req.Removed = nil
 		return b.build(req)
 	}
 	return d
@@ -156,17 +161,20 @@ func (b *reportBuilder) visit(d *draft, id ids.RangeID, repeat bool) {
 	if info.Leaseholder {
 		now.loadReport, d.led = b.load(info), append(d.led, info)
 	}
-	if b.restless[id] = true; now.work == 0 && now.proposal == nil && !info.Crowded {
+	b.restless[id] = true
+	if now.work == 0 && now.proposal == nil && !info.Crowded {
 		delete(b.restless, id)
 	}
-	if b.told[id] = now; !has {
+	b.told[id] = now
+	if !has {
 		delete(b.told, id)
 	}
 	if !repeat && now.same(old) {
 		return
 	}
 	if has != had || repeat && !b.whole {
-		if b.unconfirmed.add(id); has {
+		b.unconfirmed.add(id)
+		if has {
 			d.Added = append(d.Added, uint64(id))
 		} else {
 			d.Removed = append(d.Removed, uint64(id))
@@ -174,7 +182,9 @@ func (b *reportBuilder) visit(d *draft, id ids.RangeID, repeat bool) {
 	}
 	if info.Leaseholder {
 		report := reportOf(info)
-		report.Cold, report.Split, report.WorkUs = now.cold, now.proposal, uint64(now.work.Microseconds())
+		report.Cold = now.cold
+		report.Split = now.proposal
+		report.WorkUs = uint64(now.work.Microseconds())
 		d.Leading = append(d.Leading, report)
 		d.budget.Spend(proto.Size(report))
 		b.unconfirmed.add(id)
@@ -202,7 +212,9 @@ func (b *reportBuilder) handleAnswer(req *locuspb.HeartbeatRequest, resp *locusp
 		return
 	}
 	understood := resp.Page != nil || b.whole || req.Base == 0
-	b.base, b.whole, b.unconfirmed = 0, resp.Page == nil, queue{}
+	b.base = 0
+	b.whole = resp.Page == nil
+	b.unconfirmed = queue{}
 	if resp.Taken == req.Clock && understood {
 		b.base = req.Clock
 	}

@@ -161,7 +161,8 @@ func (r *Reporter) CheckChanges() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	waiting := len(r.mu.urgent.list)
-	if r.takeChanges(); len(r.mu.urgent.list) > waiting {
+	r.takeChanges()
+	if len(r.mu.urgent.list) > waiting {
 		r.Refresh()
 	}
 }
@@ -310,7 +311,8 @@ func reportOf(i raftstore.RangeInfo) *locuspb.RangeReport {
 // keepSilences keeps what a driver says about unresponsive nodes. A driver of an earlier release says nothing. It may
 // have received heartbeats from those nodes since, so the old information is dropped then.
 func (r *Reporter) keepSilences(told *locuspb.Silences) {
-	if r.silences = placement.LaterSilences(r.silences, told); told == nil {
+	r.silences = placement.LaterSilences(r.silences, told)
+	if told == nil {
 		r.silences = nil
 	}
 }

@@ -10,7 +10,11 @@ import (
 
 // TestMemoryHigh: with MemoryHigh=4G on a machine of 64 GiB, a budget of 16 GiB stalls the node as its caches fill.
 func TestMemoryHigh(t *testing.T) {
-	const unit, four, eight = "0::/db.slice/locus.service\n", "4294967296\n", "8589934592\n"
+	const (
+		unit  = "0::/db.slice/locus.service\n"
+		four  = "4294967296\n"
+		eight = "8589934592\n"
+	)
 	for name, c := range map[string]struct {
 		membership string
 		high       map[string]string // by cgroup

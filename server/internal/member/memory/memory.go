@@ -106,10 +106,18 @@ func Divide(budget, memTable, compression int64) Plan {
 	share := max(0, budget-p.Engine(memTable)) / 64
 	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
 	const unbounded = 1 << 30
-	p.RowCache, p.ScanCache, p.LogCache = part(7, 8, unbounded), part(9, 8, unbounded), part(2, 8, 64)
-	p.Shuffle, p.Instances, p.Partials = part(6, 128, unbounded), part(3, 32, 1024), part(1, 16, 64)
-	p.Commands, p.Backlog, p.PeerQueue = part(3, 32, 512), part(3, 32, 512), part(1, 16, 32)
-	p.Tails, p.Waiting, p.Frontend = part(1, 16, 64), part(1, 8, 64), part(2, 80, 256)
+	p.RowCache = part(7, 8, unbounded)
+	p.ScanCache = part(9, 8, unbounded)
+	p.LogCache = part(2, 8, 64)
+	p.Shuffle = part(6, 128, unbounded)
+	p.Instances = part(3, 32, 1024)
+	p.Partials = part(1, 16, 64)
+	p.Commands = part(3, 32, 512)
+	p.Backlog = part(3, 32, 512)
+	p.PeerQueue = part(1, 16, 32)
+	p.Tails = part(1, 16, 64)
+	p.Waiting = part(1, 8, 64)
+	p.Frontend = part(2, 80, 256)
 	p.Expiries, p.Procedures = part(2, 8, 1024), part(1, 16, 512)
 	return p
 }

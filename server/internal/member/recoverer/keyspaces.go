@@ -35,7 +35,9 @@ type savedKeyspaces struct {
 func (l *Local) SaveKeyspaces(r *locuspb.HeartbeatResponse) {
 	s := &l.saved
 	if s.changes == nil || len(r.Keyspaces) > 0 || r.Page.GetFirstKeyspaces() {
-		s.count, s.changes, s.due = 0, map[uint32]*locuspb.Keyspace{}, true
+		s.count = 0
+		s.changes = map[uint32]*locuspb.Keyspace{}
+		s.due = true
 	}
 	for _, k := range r.Page.GetKeyspaces() {
 		s.changes[k.GetId()], s.due = k, true
@@ -67,7 +69,9 @@ func (l *Local) save() error {
 		err = l.write(keyspacesFile, all)
 	}
 	if err == nil {
-		s.list, s.count, s.changes = list, len(all), map[uint32]*locuspb.Keyspace{}
+		s.list = list
+		s.count = len(all)
+		s.changes = map[uint32]*locuspb.Keyspace{}
 	}
 	return err
 }

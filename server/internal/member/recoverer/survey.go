@@ -84,7 +84,8 @@ func (s *survey) add(answers []*locuspb.SurveyStoreResponse) (next []*locuspb.No
 func (s *survey) check() error {
 	answered := make(map[uint64]bool)
 	for _, a := range s.answers {
-		switch answered[a.StoreId] = true; {
+		answered[a.StoreId] = true
+		switch {
 		case slices.Contains(s.excluded, a.StoreId):
 			return invalid("store %d is running at %s, although an earlier recovery has excluded it: stop it", a.StoreId, a.Node.Address)
 		case slices.Contains(s.lost, a.StoreId):

@@ -53,7 +53,8 @@ func (m *Meter) Sync(sync func() error) error {
 	err := sync()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.syncs, m.syncedAt = [3]time.Duration{time.Since(began), m.syncs[0], m.syncs[1]}, time.Now()
+	m.syncs = [3]time.Duration{time.Since(began), m.syncs[0], m.syncs[1]}
+	m.syncedAt = time.Now()
 	return err
 }
 
@@ -70,7 +71,8 @@ func (m *Meter) Probe(ctx context.Context, fs vfs.FS, name string, members func(
 func (m *Meter) Report(members []*locuspb.NodeInfo) *locuspb.NodeSpeed {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	out, earlier := &locuspb.NodeSpeed{}, m.links
+	out := &locuspb.NodeSpeed{}
+	earlier := m.links
 	if time.Since(m.syncedAt) < syncLifetime {
 		out.Sync = &locuspb.Latency{RecentUs: uint64(slices.Min(m.syncs[:]).Microseconds())}
 	}
@@ -80,7 +82,8 @@ func (m *Meter) Report(members []*locuspb.NodeInfo) *locuspb.NodeSpeed {
 		if place := locality.PlaceOf(n); place != l.place {
 			l = link{place: place}
 		}
-		if m.links[ids.StoreID(n.StoreId)] = l; time.Since(l.at) < linkLifetime {
+		m.links[ids.StoreID(n.StoreId)] = l
+		if time.Since(l.at) < linkLifetime {
 			trip := &locuspb.Latency{StoreId: n.StoreId, RecentUs: uint64(l.recent.Microseconds()), UsualUs: uint64(l.usual.Microseconds())}
 			out.RoundTrips = append(out.RoundTrips, trip)
 		}

@@ -83,7 +83,8 @@ func (l *List) AddNode(r *Registry) {
 				continue
 			}
 			a := c.describe(it)
-			switch a.Owner = owner; {
+			a.Owner = owner
+			switch {
 			case counted[a.Id]:
 			case it.kind == api.ActivityConnection:
 				o.Connections++
@@ -129,7 +130,8 @@ func (c *Conn) describe(it *item) *locuspb.Activity {
 	detail := it.detail
 	if id, ok := keys.KeyspaceOf(it.key); ok {
 		name, layout, known := c.r.keyspace(id)
-		if a.Keyspace = name; known && it.kind == api.ActivityCall {
+		a.Keyspace = name
+		if known && it.kind == api.ActivityCall {
 			detail = it.key[min(len(it.key), layout.HeaderLen()):]
 		}
 	}
@@ -168,7 +170,9 @@ func (l *List) Merge(part *locuspb.ListActivityResponse) {
 	}
 	for _, p := range part.Owners {
 		if o := l.owner(p.Name); o != nil {
-			o.Connections, o.Queries, o.Calls = o.Connections+p.Connections, o.Queries+p.Queries, o.Calls+p.Calls
+			o.Connections = o.Connections + p.Connections
+			o.Queries = o.Queries + p.Queries
+			o.Calls = o.Calls + p.Calls
 			o.RequestsPerSecond, o.WatchIds = o.RequestsPerSecond+p.RequestsPerSecond, append(o.WatchIds, p.WatchIds...)
 			o.Holds = max(o.Holds, p.Holds) // a driver that was replaced may answer too
 		}

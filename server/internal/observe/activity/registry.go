@@ -61,7 +61,9 @@ type refusal struct {
 // New returns the registry of a store, which needs a call of Run. keyspace looks up a name and a layout.
 func New(store ids.StoreID, keyspace func(ids.KeyspaceID) (string, keys.Layout, bool)) *Registry {
 	r := &Registry{store: store, keyspace: keyspace}
-	r.mu.conns, r.mu.refusals, r.mu.recent = map[*Conn]struct{}{}, map[string]refusal{}, map[string]uint64{}
+	r.mu.conns = map[*Conn]struct{}{}
+	r.mu.refusals = map[string]refusal{}
+	r.mu.recent = map[string]uint64{}
 	r.mu.since, r.mu.swept = time.Now(), time.Now()
 	return r
 }
@@ -85,7 +87,10 @@ func (r *Registry) sweep(now time.Time) {
 		r.collect(c)
 		c.forgetWatches()
 	}
-	r.mu.earlier, r.mu.recent, r.mu.since, r.mu.swept = r.mu.recent, map[string]uint64{}, r.mu.swept, now
+	r.mu.earlier = r.mu.recent
+	r.mu.recent = map[string]uint64{}
+	r.mu.since = r.mu.swept
+	r.mu.swept = now
 	calls := false
 	maps.DeleteFunc(r.mu.refusals, func(id string, f refusal) bool {
 		calls = calls || KindOf(id) == api.ActivityCall

@@ -89,7 +89,9 @@ func TestU20AnEndedCallKeepsItsAnswer(t *testing.T) {
 }
 
 func TestU20AnEndedWatchIsRefused(t *testing.T) {
-	a, b, c := newNode(t), newNode(t), newNode(t)
+	a := newNode(t)
+	b := newNode(t)
+	c := newNode(t)
 	for _, n := range []*node{a, a, b} {
 		n.send(changes(1 << 63))
 	}

@@ -40,7 +40,9 @@ func serveListed(ctx context.Context, it *item, serve func() error) error {
 	if c == nil || caller == nil {
 		return serve()
 	}
-	it.owner, it.number, it.began = caller.Claimant().Owner, rand.Uint64(), time.Now()
+	it.owner = caller.Claimant().Owner
+	it.number = rand.Uint64()
+	it.began = time.Now()
 	first := make(chan error, 1)
 	finish := func(err error) {
 		select {
@@ -189,7 +191,9 @@ func (s *stream) join(req *locuspb.Request, done func(*locuspb.Response)) (w *wa
 func (c *Conn) endWatch(w *watch, err error) {
 	c.mu.Lock()
 	open := w.open
-	w.open, w.ended, w.used = nil, err, true
+	w.open = nil
+	w.ended = err
+	w.used = true
 	c.mu.Unlock()
 	for req, done := range open {
 		done(failure(req, err))

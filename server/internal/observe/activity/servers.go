@@ -108,7 +108,8 @@ func (r *Registry) TrackHTTP(s *http.Server) {
 		ctx, cancel := context.WithCancelCause(contextOf(ctx, c))
 		h := &httpConn{ctx: ctx}
 		h.Conn = r.Open("http", c.RemoteAddr().String(), func(why error) {
-			if cancel(why); !h.busy.Load() {
+			cancel(why)
+			if !h.busy.Load() {
 				go c.Close() // TLS waits for room to send its alert
 			}
 		})

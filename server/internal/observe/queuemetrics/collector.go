@@ -117,7 +117,9 @@ func bounded(all []inventory.Queue, now int64) []inventory.Queue {
 	slices.SortStableFunc(all, func(a, b inventory.Queue) int { return calm(a) - calm(b) })
 	named, others := min(len(all), maxNamed), inventory.Jobs{Oldest: queuefmt.Never}
 	for _, q := range all[named:] {
-		others.Ready, others.Delayed, others.InFlight = others.Ready+q.Ready, others.Delayed+q.Delayed, others.InFlight+q.InFlight
+		others.Ready = others.Ready + q.Ready
+		others.Delayed = others.Delayed + q.Delayed
+		others.InFlight = others.InFlight + q.InFlight
 		others.Dead, others.Oldest = others.Dead+q.Dead, min(others.Oldest, q.Oldest)
 	}
 	return append(all[:named], inventory.Queue{Jobs: others})
@@ -165,7 +167,9 @@ func (c *Collector) candidates() (list []*candidate) {
 			if r == nil || r.keyspace.Id != k.Id || r.Descriptor.Epoch.Bounds != info.Descriptor.Epoch.Bounds {
 				r = new(candidate)
 			}
-			r.RangeInfo, r.keyspace, r.siblings = info, k, len(replicas)
+			r.RangeInfo = info
+			r.keyspace = k
+			r.siblings = len(replicas)
 			c.mu.ranges[info.Descriptor.ID], list = r, append(list, r)
 		}
 	}
@@ -182,7 +186,9 @@ func queueSpan(layout keys.Layout) keys.Span {
 
 // measure keeps the last measurement if the range can't be read, as during a split.
 func (c *Collector) measure(r *candidate, now int64) {
-	scan, budget, due := c.scanner(r), new(inventory.Budget), int64(queuefmt.Never)
+	scan := c.scanner(r)
+	budget := new(inventory.Budget)
+	due := int64(queuefmt.Never)
 	found, more, err := inventory.FindQueues(scan, nil, inventory.MaxListed)
 	queues := make([]inventory.Queue, len(found))
 	for i := 0; i < len(found) && err == nil; i++ {
@@ -190,8 +196,11 @@ func (c *Collector) measure(r *candidate, now int64) {
 		queues[i].Jobs, err = inventory.CountJobs(scan, found[i], now, budget)
 		due = min(due, queues[i].NextDue)
 	}
-	if r.next = time.Now(); err == nil {
-		r.queues, r.measured, r.due = queues, r.Applied, due
+	r.next = time.Now()
+	if err == nil {
+		r.queues = queues
+		r.measured = r.Applied
+		r.due = due
 	}
 	if more && len(found) == 0 {
 		r.next = r.next.Add(ordinaryRest)

@@ -105,7 +105,10 @@ func (t *Tracker) Begin(ctx context.Context, d Description) *Request {
 		return nil
 	}
 	r := t.pool.Get().(*Request)
-	r.tracker, r.what, r.caller, r.began = t, d, ctx, d.Arrived
+	r.tracker = t
+	r.what = d
+	r.caller = ctx
+	r.began = d.Arrived
 	if r.began == 0 {
 		r.began = t.c.Clock()
 	}
@@ -158,7 +161,8 @@ func (r *Request) End(code api.Code) {
 
 func (s *shard) add(r *Request) {
 	s.mu.Lock()
-	if r.shard, r.next = s, s.first; s.first != nil {
+	r.shard, r.next = s, s.first
+	if s.first != nil {
 		s.first.prev = r
 	}
 	s.first = r

@@ -71,7 +71,10 @@ func (s *Service) Local() Local {
 	by := make(map[ids.StoreID]*locuspb.NodeInfo)
 	for _, info := range v.Nodes {
 		by[ids.StoreID(info.StoreId)] = info
-		info.Replicas, info.Leases, info.SinceHeartbeatMs, info.Unheard = 0, 0, 0, true
+		info.Replicas = 0
+		info.Leases = 0
+		info.SinceHeartbeatMs = 0
+		info.Unheard = true
 	}
 	s.Map.Learn(heartbeat.RoutesOf(s.Store.Ranges()))
 	for _, p := range s.Map.Tile(keys.Span{}) {

@@ -91,7 +91,8 @@ func (s *Service) LocksOf(ctx context.Context, route *locuspb.Route, nodes []*lo
 	}
 	for range nodes {
 		if resp := <-answers; resp != nil && (best == nil || resp.StoreId == route.LeaseholderStore) {
-			if best = resp; resp.StoreId == route.LeaseholderStore || route.LeaseholderStore == 0 {
+			best = resp
+			if resp.StoreId == route.LeaseholderStore || route.LeaseholderStore == 0 {
 				cancel()
 			}
 		}

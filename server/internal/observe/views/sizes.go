@@ -47,7 +47,8 @@ func (s *Service) SizedRoutes(ctx context.Context, span keys.Span) []api.Route {
 	for rest := span; ; {
 		var first keys.Span
 		first, rest = s.Map.Page(rest, 0, true)
-		if told = append(told, s.askForSizes(ctx, first)...); rest.Start == nil {
+		told = append(told, s.askForSizes(ctx, first)...)
+		if rest.Start == nil {
 			break
 		}
 	}
@@ -91,9 +92,15 @@ func takeSizes(routes, told []api.Route) {
 	}
 	for i := range routes {
 		r := &routes[i]
-		r.Requests, r.Work, r.HotGroup = 0, 0, ""
+		r.Requests = 0
+		r.Work = 0
+		r.HotGroup = ""
 		if led, ok := by[r.Descriptor.ID]; ok && led.Descriptor.Epoch.Bounds == r.Descriptor.Epoch.Bounds {
-			r.Bytes, r.Records, r.Requests, r.Work, r.HotGroup = led.Bytes, led.Records, led.Requests, led.Work, led.HotGroup
+			r.Bytes = led.Bytes
+			r.Records = led.Records
+			r.Requests = led.Requests
+			r.Work = led.Work
+			r.HotGroup = led.HotGroup
 		}
 	}
 }

@@ -52,7 +52,8 @@ func (s *Service) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locu
 	resp := &locuspb.RoutesResponse{Nodes: s.Map.Nodes(), ClusterId: s.Ident.ClusterID}
 	if req.Paged || req.Limit > 0 {
 		var rest keys.Span
-		if span, rest = s.Map.Page(span, int(req.Limit), req.Paged); req.Paged {
+		span, rest = s.Map.Page(span, int(req.Limit), req.Paged)
+		if req.Paged {
 			resp.Resume = rest.Start
 		}
 	}
@@ -66,6 +67,7 @@ func (s *Service) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locu
 			return lost
 		})
 	}
-	resp.Routes, resp.Clock = api.RoutesToProto(routes), uint64(s.Clock.Hint())
+	resp.Routes = api.RoutesToProto(routes)
+	resp.Clock = uint64(s.Clock.Hint())
 	return resp, nil
 }

@@ -50,7 +50,8 @@ func (s *stream) add(req *locuspb.Request, done func(*locuspb.Response)) bool {
 	if s.waiting == nil {
 		s.waiting = make(map[uint64]func(*locuspb.Response))
 	}
-	s.unsent, s.waiting[req.Id] = append(s.unsent, req), done
+	s.unsent = append(s.unsent, req)
+	s.waiting[req.Id] = done
 	mailbox.Signal(s.wake)
 	return true
 }
@@ -196,7 +197,8 @@ func (c *txnBatcher) queue(id streamID, req *locuspb.Request, done func(*locuspb
 		if c.life.Err() != nil || !c.peers.Watchdog.Go(func(context.Context) { c.run(id, opened) }) {
 			return &api.RetryError{Reason: "the node is stopping"}
 		}
-		l, c.streams[id] = opened, opened
+		l = opened
+		c.streams[id] = opened
 	}
 	if !l.add(req, done) {
 		return &api.OverloadedError{What: "the connection to store " + id.store.String()}

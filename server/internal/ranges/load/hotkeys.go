@@ -95,7 +95,11 @@ func (t *topKeys) decay(now time.Time) {
 	f := math.Exp(-elapsed.Seconds() / keyMemory.Seconds())
 	for i := range t.entries {
 		e := &t.entries[i]
-		e.rank, e.samples, e.conflicts, e.waits, e.waitSeconds = f*e.rank, f*e.samples, f*e.conflicts, f*e.waits, f*e.waitSeconds
+		e.rank = f * e.rank
+		e.samples = f * e.samples
+		e.conflicts = f * e.conflicts
+		e.waits = f * e.waits
+		e.waitSeconds = f * e.waitSeconds
 	}
 }
 

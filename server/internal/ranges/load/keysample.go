@@ -60,7 +60,8 @@ func largestGroup(sampled [][]byte, layout keys.Layout) (largest []byte, share f
 	most := 0
 	for i := 0; i < len(sampled); {
 		group, n := leadingGroup(sampled[i:], layout)
-		if i += n; n > most {
+		i += n
+		if n > most {
 			largest, most = group, n
 		}
 	}
@@ -121,7 +122,8 @@ func evenSplit(sampled [][]byte, span keys.Span, layout keys.Layout) []byte {
 	for i := 0; i < n; {
 		first := i
 		group, size := leadingGroup(sampled[i:], layout)
-		if i += size; size > n/2 {
+		i += size
+		if size > n/2 {
 			return nil
 		}
 		if diff := max(2*first, n) - min(2*first, n); diff <= least && bytes.Compare(group, span.Start) > 0 {

@@ -186,7 +186,9 @@ func (l *Tracker) RollWindow(ranges []raftstore.RangeInfo) {
 	if elapsed < loadWindow {
 		return
 	}
-	l.mu.windowStart, l.mu.rate, l.mu.count = now, l.rateOf(l.mu.count, elapsed), 0
+	l.mu.windowStart = now
+	l.mu.rate = l.rateOf(l.mu.count, elapsed)
+	l.mu.count = 0
 	if len(l.mu.ranges) == 0 {
 		return
 	}
@@ -218,12 +220,16 @@ func (l *Tracker) roll(r *rangeLoad, elapsed time.Duration) bool {
 	r.average += (1 - math.Exp(-elapsed.Seconds()/loadMemory.Seconds())) * (float64(r.rate) - r.average)
 	r.work.Add(r.used, elapsed)
 	r.keyedWork.Add(r.keyed, elapsed)
-	r.count, r.used, r.keyed = 0, 0, 0
+	r.count = 0
+	r.used = 0
+	r.keyed = 0
 
-	if r.manyRequests += elapsed; r.rate <= l.limit {
+	r.manyRequests += elapsed
+	if r.rate <= l.limit {
 		r.manyRequests = 0
 	}
-	if r.muchWork += elapsed; float64(keyed) < float64(busyWork)*max(1, float64(l.limit)/DefaultMaxRequests) {
+	r.muchWork += elapsed
+	if float64(keyed) < float64(busyWork)*max(1, float64(l.limit)/DefaultMaxRequests) {
 		r.muchWork = 0
 	}
 	if work := max(keyed, r.keyedWork.Average()); work >= hotWork || r.manyRequests > 0 {

@@ -325,7 +325,9 @@ func TestLoadSampling(t *testing.T) {
 }
 
 func TestUnsampledRequestsAllocateNothingForLoad(t *testing.T) {
-	l, req, resp := NewTracker(1, DefaultSampling, time.Second, time.Now), &locuspb.Request{}, &locuspb.Response{}
+	l := NewTracker(1, DefaultSampling, time.Second, time.Now)
+	req := &locuspb.Request{}
+	resp := &locuspb.Response{}
 	require.Zero(t, testing.AllocsPerRun(100, func() { l.Sample(req, 1, func(*locuspb.Response) {})(resp) }))
 }
 

@@ -45,7 +45,9 @@ func (t *Totals) add(page []raftstore.RangeInfo) {
 	for _, r := range page {
 		t.Replicas++
 		if r.Leaseholder {
-			t.Leases, t.DeadTasks, t.Sessions = t.Leases+1, t.DeadTasks+r.DeadTasks, max(t.Sessions, r.Sessions)
+			t.Leases = t.Leases + 1
+			t.DeadTasks = t.DeadTasks + r.DeadTasks
+			t.Sessions = max(t.Sessions, r.Sessions)
 		}
 		if r.Leader == 0 {
 			t.Leaderless, t.Unled = t.Leaderless+1, r.Descriptor.ID
@@ -70,7 +72,8 @@ func (c *Counter) Step(s Store, pause time.Duration) {
 	}
 	page, next := Page(s, c.cursor)
 	c.next.add(page)
-	if c.cursor, c.stepped = next, time.Now(); next == 0 {
+	c.cursor, c.stepped = next, time.Now()
+	if next == 0 {
 		c.last, c.next = c.next, Totals{}
 	}
 }

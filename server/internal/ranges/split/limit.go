@@ -28,7 +28,8 @@ func LimitOf(p rangesize.Policy, m *clustermap.Map, gate *version.Gate) Limit {
 		spread := k
 		spread.Ranges = math.MaxInt
 		for piece := range m.Pieces(keys.KeyspaceSpan(id)) {
-			if k.Ranges++; piece.Hole() || p.SplitAbove(k) == p.SplitAbove(spread) {
+			k.Ranges++
+			if piece.Hole() || p.SplitAbove(k) == p.SplitAbove(spread) {
 				return p.SplitAbove(spread)
 			}
 		}

@@ -19,7 +19,8 @@ func largestMember(l keys.Layout, sample [][]byte) (largest string) {
 	counts := make(map[string]int)
 	for _, key := range sample {
 		member := memberAt(key[l.HeaderLen():])
-		if counts[member]++; counts[member] > counts[largest] {
+		counts[member]++
+		if counts[member] > counts[largest] {
 			largest = member
 		}
 	}

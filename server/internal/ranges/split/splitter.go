@@ -202,7 +202,8 @@ func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	id := i.Descriptor.ID
 	s.mu.Lock()
 	w := s.mu.measuring
-	if s.mu.measuring = nil; w != s.mu.ranges[id] {
+	s.mu.measuring = nil
+	if w != s.mu.ranges[id] {
 		s.mu.Unlock()
 		return
 	}
@@ -215,7 +216,10 @@ func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	default:
 		w.next = m.Bytes + m.Bytes/10
 		one := m.Bytes > limit
-		news, w.indivisible, w.middle, w.sample = one && !w.indivisible, one, m.Middle, m.Sample
+		news = one && !w.indivisible
+		w.indivisible = one
+		w.middle = m.Middle
+		w.sample = m.Sample
 	}
 	s.mu.Unlock()
 	switch {

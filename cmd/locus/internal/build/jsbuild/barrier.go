@@ -11,10 +11,13 @@ const (
 )
 
 const (
-	opLocalSet, opLocalTee             = 0x21, 0x22
-	opFirstStore, opStoreByte          = 0x36, 0x3a
-	opI32Add, opI32ShiftRight          = 0x6a, 0x76
-	typeI32, typeI64, typeF32, typeF64 = 0x7f, 0x7e, 0x7d, 0x7c
+	opLocalSet, opLocalTee    = 0x21, 0x22
+	opFirstStore, opStoreByte = 0x36, 0x3a
+	opI32Add, opI32ShiftRight = 0x6a, 0x76
+	typeI32                   = 0x7f
+	typeI64                   = 0x7e
+	typeF32                   = 0x7d
+	typeF64                   = 0x7c
 )
 
 // barrierLocals declares the locals that a barrier needs: the address, and a value of each type.
@@ -35,16 +38,20 @@ func (m *module) addBarriers(own map[string]uint32) {
 
 // withBarriers returns the new body of a function that relocate has accepted.
 func (m *module) withBarriers(f function, bulk map[byte]uint32) []byte {
-	r, locals := newReader(f.body), newReader(m.types[f.signature][1:]).number() // parameters are locals too
+	// parameters are locals too
+	r := newReader(f.body)
+	locals := newReader(m.types[f.signature][1:]).number()
 	groups := r.number()
 	body := appendNumber(nil, groups+uint32(len(barrierLocals)/2))
 	for range groups {
 		n := r.number()
-		body, locals = append(appendNumber(body, n), r.Byte()), locals+n
+		body = append(appendNumber(body, n), r.Byte())
+		locals = locals + n
 	}
 	body = append(body, barrierLocals...)
 	for r.Len() > 0 {
-		at, op := r.Offset(), r.Byte()
+		at := r.Offset()
+		op := r.Byte()
 		r.operands(op)
 		switch instruction := f.body[at:r.Offset()]; {
 		case op >= opFirstStore && op <= opLastAccess:

@@ -42,7 +42,8 @@ func BenchmarkCallOnKey(b *testing.B) {
 			began, fuel := time.Now(), uint64(0)
 			for range turn {
 				out, err := f.CallWrite(b.Context(), store, udf.Info{Key: []byte("k")}, udf.CodecJSON, []byte("1"))
-				if fuel += out.Fuel; err != nil {
+				fuel += out.Fuel
+				if err != nil {
 					b.Fatal(err)
 				}
 			}

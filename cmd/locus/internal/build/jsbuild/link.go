@@ -10,16 +10,25 @@ import (
 
 // These are from the WebAssembly specification 2.0, chapter 5.
 const (
-	opUnreachable, opBlock, opIf, opEnd      = 0x00, 0x02, 0x04, 0x0b
-	opBr, opBrIf, opBrTable                  = 0x0c, 0x0d, 0x0e
-	opCall, opCallIndirect                   = 0x10, 0x11
-	opLocalGet, opGlobalSet                  = 0x20, 0x24
-	opFirstAccess, opLastAccess              = 0x28, 0x3e
-	opMemorySize, opMemoryGrow               = 0x3f, 0x40
-	opI32Const, opI64Const                   = 0x41, 0x42
-	opF32Const, opF64Const, opLastArithmetic = 0x43, 0x44, 0xc4
-	opBulk, bulkCopy, bulkFill               = 0xfc, 10, 11
-	typeFuncRef                              = 0x70
+	opUnreachable               = 0x00
+	opBlock                     = 0x02
+	opIf                        = 0x04
+	opEnd                       = 0x0b
+	opBr                        = 0x0c
+	opBrIf                      = 0x0d
+	opBrTable                   = 0x0e
+	opCall, opCallIndirect      = 0x10, 0x11
+	opLocalGet, opGlobalSet     = 0x20, 0x24
+	opFirstAccess, opLastAccess = 0x28, 0x3e
+	opMemorySize, opMemoryGrow  = 0x3f, 0x40
+	opI32Const, opI64Const      = 0x41, 0x42
+	opF32Const                  = 0x43
+	opF64Const                  = 0x44
+	opLastArithmetic            = 0xc4
+	opBulk                      = 0xfc
+	bulkCopy                    = 10
+	bulkFill                    = 11
+	typeFuncRef                 = 0x70
 )
 
 // slots are the adapter's functions that the engine calls through a pointer. They are appended to its table.

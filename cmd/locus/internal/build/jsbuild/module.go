@@ -15,9 +15,16 @@ const (
 
 // These are the IDs of a module's sections.
 const (
-	sectionType, sectionImport, sectionFunction, sectionTable = 1, 2, 3, 4
-	sectionMemory, sectionGlobal, sectionExport               = 5, 6, 7
-	sectionElement, sectionCode, sectionData                  = 9, 10, 11
+	sectionType     = 1
+	sectionImport   = 2
+	sectionFunction = 3
+	sectionTable    = 4
+	sectionMemory   = 5
+	sectionGlobal   = 6
+	sectionExport   = 7
+	sectionElement  = 9
+	sectionCode     = 10
+	sectionData     = 11
 )
 
 const kindFunction, kindMemory = 0, 2
@@ -66,7 +73,8 @@ func newReader(b []byte) *reader { return &reader{wire.NewReader(b, errLayout)} 
 func (r *reader) number() (n uint32) {
 	for shift := 0; ; shift += 7 {
 		b := r.Byte()
-		if n |= uint32(b&0x7f) << shift; b < 0x80 {
+		n |= uint32(b&0x7f) << shift
+		if b < 0x80 {
 			return n
 		}
 	}
@@ -89,7 +97,8 @@ func decode(code []byte) (*module, error) {
 		case sectionType, sectionImport, sectionFunction, sectionMemory, sectionExport, sectionElement, sectionCode, sectionData:
 			section := newReader(content)
 			for i := range section.number() {
-				if m.decodeItem(section, id, i); section.Failed() {
+				m.decodeItem(section, id, i)
+				if section.Failed() {
 					return nil, errLayout
 				}
 			}

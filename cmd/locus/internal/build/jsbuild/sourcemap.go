@@ -62,7 +62,9 @@ func newLineTable(sourceMap []byte) (*lineTable, error) {
 			if len(deltas) < 3 {
 				continue
 			}
-			column, source, sourceLine = column+deltas[0], source+deltas[1], sourceLine+deltas[2]
+			column = column + deltas[0]
+			source = source + deltas[1]
+			sourceLine = sourceLine + deltas[2]
 			entry := lineEntry{uint32(line + 1), uint32(column + 1), uint32(offsets[source]), uint32(sourceLine + 1)}
 			last := entries[len(entries)-1]
 			if column == deltas[0] { // the engine reports column 1 where it knows only the line

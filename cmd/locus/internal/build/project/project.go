@@ -46,7 +46,9 @@ func Open(path string) (*Project, error) {
 	entry, hasEntry := jsbuild.Entry(path)
 	switch {
 	case !info.IsDir() && IsScript(path):
-		p.Dir, p.entry, p.compile = filepath.Dir(path), path, p.bundle
+		p.Dir = filepath.Dir(path)
+		p.entry = path
+		p.compile = p.bundle
 	case !info.IsDir():
 		return nil, fmt.Errorf("%s is not a TypeScript or JavaScript file; for other languages, name the project's directory", path)
 	case hasEntry:
@@ -168,7 +170,10 @@ func (p *Project) Test(ctx context.Context) (program string, err error) {
 // run runs a program in the project's directory. If ctx ends, so do the program and its children.
 func (p *Project) run(ctx context.Context, env []string, command ...string) error {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
-	c.Dir, c.Stdout, c.Stderr, c.WaitDelay = p.Dir, p.Log, p.Log, time.Second
+	c.Dir = p.Dir
+	c.Stdout = p.Log
+	c.Stderr = p.Log
+	c.WaitDelay = time.Second
 	c.Env = append(c.Environ(), env...)
 	if err := runGroup(c); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("%s failed: %w", strings.Join(command[:min(2, len(command))], " "), err)

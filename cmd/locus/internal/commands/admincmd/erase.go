@@ -97,7 +97,8 @@ func followErasure(ctx context.Context, env *cli.Env, status func(context.Contex
 }
 
 func erasurePhase(e client.Erasure) string {
-	switch until := e.Until.Time().UTC().Format(time.RFC3339); e.Phase {
+	until := e.Until.Time().UTC().Format(time.RFC3339)
+	switch e.Phase {
 	case "deleting":
 		return "deleting expired records and the results kept for retries, idempotency keys and tasks, until at least " + until
 	case "retaining":

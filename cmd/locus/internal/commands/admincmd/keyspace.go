@@ -104,7 +104,9 @@ func explainMissingReplicas(ctx context.Context, env *cli.Env, db *client.DB, er
 func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error) {
 	o := client.KeyspaceOptions{SplitInto: f.splitInto, Merge: client.MergePolicy(f.merge), Quota: uint64(f.quota), Audited: f.audit}
 	o.Regions, o.Zones = trimmed(f.rules.regions), trimmed(f.rules.zones)
-	o.LeaseRegion, o.LeaseZone, o.Strict = f.rules.leaseRegion, f.rules.leaseZone, f.rules.strict
+	o.LeaseRegion = f.rules.leaseRegion
+	o.LeaseZone = f.rules.leaseZone
+	o.Strict = f.rules.strict
 	if f.replicas < 1 {
 		return o, errNoReplicas
 	}

@@ -66,7 +66,8 @@ raised. Only an administrator of the cluster may change a quota, or end an audit
 		if c.Flags().Changed("replicas") && replicas < 1 {
 			return nil, errNoReplicas
 		}
-		change.Quota, change.Audited = ifGiven(c, "quota", uint64(quota)), ifGiven(c, "audit", audit)
+		change.Quota = ifGiven(c, "quota", uint64(quota))
+		change.Audited = ifGiven(c, "audit", audit)
 		rules.change(c, &change)
 		if !slices.ContainsFunc([]string{"replicas", "regions", "zones", "lease-region", "lease-zone", "strict", "audit", "merge", "quota"}, c.Flags().Changed) {
 			return nil, errors.New("locus keyspace alter needs --replicas, --regions, --zones, --lease-region, --lease-zone, --strict, --audit, --merge or --quota")
@@ -100,8 +101,11 @@ func (f *ruleFlags) add(c *cobra.Command) {
 }
 
 func (f *ruleFlags) change(c *cobra.Command, to *client.KeyspaceChange) {
-	to.Regions, to.Zones, to.Strict = trimmed(f.regions), trimmed(f.zones), ifGiven(c, "strict", f.strict)
-	to.LeaseRegion, to.LeaseZone = ifGiven(c, "lease-region", f.leaseRegion), ifGiven(c, "lease-zone", f.leaseZone)
+	to.Regions = trimmed(f.regions)
+	to.Zones = trimmed(f.zones)
+	to.Strict = ifGiven(c, "strict", f.strict)
+	to.LeaseRegion = ifGiven(c, "lease-region", f.leaseRegion)
+	to.LeaseZone = ifGiven(c, "lease-zone", f.leaseZone)
 }
 
 // trimmed removes the spaces around names. The list of a flag that was not given stays nil.

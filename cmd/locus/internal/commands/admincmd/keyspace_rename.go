@@ -62,7 +62,8 @@ func renameKeyspaces(ctx context.Context, env *cli.Env, db *client.DB, renames [
 		}
 		for i, r := range renames {
 			old := byName[r.To]
-			if renames[i].Options.Replace = old.ID; old.ID != 0 && old.Group != byName[r.From].Group {
+			renames[i].Options.Replace = old.ID
+			if old.ID != 0 && old.Group != byName[r.From].Group {
 				warnings = append(warnings, fmt.Sprintf("keyspace %q has another group rule than the one that it has replaced; "+
 					"queues, batches and functions that rely on the old rule will fail", r.To))
 			}

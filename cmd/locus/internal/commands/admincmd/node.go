@@ -104,7 +104,9 @@ func printNodes(env *cli.Env, nodes []client.NodeInfo) error {
 	}
 	t := output.NewTable(append(headings, ">data")...)
 	for _, n := range nodes {
-		used, clock, leases := output.Bytes(n.UsedBytes), clockOf(n), output.Count(n.Leases)
+		used := output.Bytes(n.UsedBytes)
+		clock := clockOf(n)
+		leases := output.Count(n.Leases)
 		if n.State != "up" {
 			leases = "-" // others lead its ranges by now
 		}
@@ -120,7 +122,8 @@ func printNodes(env *cli.Env, nodes []client.NodeInfo) error {
 
 // heartbeatOf formats the time since the last heartbeat of a node.
 func heartbeatOf(n client.NodeInfo) string {
-	switch since := output.Duration(n.SinceHeartbeat.Round(time.Millisecond)); {
+	since := output.Duration(n.SinceHeartbeat.Round(time.Millisecond))
+	switch {
 	case n.LocalView != nil:
 		return "-"
 	case n.Unheard:

@@ -131,7 +131,8 @@ func tellDecommission(ctx context.Context, env *cli.Env, db *client.DB, id clien
 			continue
 		}
 		line := remainderText(st)
-		if last = state; len(st.Waits) > 0 {
+		last = state
+		if len(st.Waits) > 0 {
 			line += "; " + obstacleText(st.Waits[0], " waits: ")
 		}
 		fmt.Fprintln(env.Err, line)

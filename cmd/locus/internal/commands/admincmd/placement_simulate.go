@@ -170,7 +170,8 @@ func liveCluster(ctx context.Context, db *client.DB) (*simulate.Cluster, error) 
 		}
 		for _, rep := range r.Replicas {
 			if rep.Role == "voter" || rep.Role == "voter-incoming" {
-				if out.Voters = append(out.Voters, ids.StoreID(rep.Store)); rep.Store == r.Leaseholder {
+				out.Voters = append(out.Voters, ids.StoreID(rep.Store))
+				if rep.Store == r.Leaseholder {
 					out.Leader = ids.StoreID(rep.Store)
 				}
 			}
@@ -251,7 +252,8 @@ func printSimulation(env *cli.Env, r simulate.Result) error {
 		text = fmt.Sprintf("%s would not be as wanted, and %s", output.Quantity(uint64(len(r.Unmet)), "range"), text)
 	}
 	for _, e := range r.Unmet[:min(len(r.Unmet), unmetShown)] {
-		if text += fmt.Sprintf("range %d wants %s, but %s", e.Range, e.Wanted, e.Fault); e.Waits != "" {
+		text += fmt.Sprintf("range %d wants %s, but %s", e.Range, e.Wanted, e.Fault)
+		if e.Waits != "" {
 			text += ": " + e.Waits
 		}
 		text += "\n"

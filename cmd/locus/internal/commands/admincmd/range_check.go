@@ -208,7 +208,8 @@ func checkText(c client.RangeCheck) string {
 	var stores, damaged, lines []string
 	for _, r := range slices.SortedFunc(slices.Values(c.Replicas), func(a, b client.CheckedReplica) int { return cmp.Compare(a.Store, b.Store) }) {
 		name := fmt.Sprint("s", r.Store)
-		if stores = append(stores, name); r.Damaged {
+		stores = append(stores, name)
+		if r.Damaged {
 			damaged = append(damaged, name)
 		}
 		line := fmt.Sprintf("  %s has %s records, digest %016x", name, output.Count(r.Records), r.Digest)

@@ -219,11 +219,13 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 			g.Keyspace = api.AppMark + f.app
 		}
 		if g.Permission == client.PermissionExecute {
-			if g.Function, g.Exact = strings.Join(args[1:], ""), f.exact; changed("arg") {
+			g.Function, g.Exact = strings.Join(args[1:], ""), f.exact
+			if changed("arg") {
 				g.Argument = append([]byte{}, f.argument...) // an empty argument is not nil
 			}
 		}
-		if grants = append(grants, g); f.table != "" && g.Permission != client.PermissionExecute {
+		grants = append(grants, g)
+		if f.table != "" && g.Permission != client.PermissionExecute {
 			g.Keyspace += tables.IndexSuffix
 			grants = append(grants, g)
 		}

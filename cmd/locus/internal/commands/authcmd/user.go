@@ -18,7 +18,9 @@ import (
 
 // UserCommand returns "locus user".
 func UserCommand(env *cli.Env) *cobra.Command {
-	show, remove, limit := userShow(env), userRemove(env), userLimit(env)
+	show := userShow(env)
+	remove := userRemove(env)
+	limit := userLimit(env)
 	for _, c := range []*cobra.Command{show, remove, limit} {
 		c.ValidArgsFunction = env.CompleteNames(userNames)
 	}

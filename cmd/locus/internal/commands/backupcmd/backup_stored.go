@@ -77,7 +77,10 @@ func printBackups(env *cli.Env, all []backup.Info, intervals []backup.Interval) 
 	}
 	t := output.NewTable("backup", "cluster", "state", ">records", ">size", ">stored", "keyspaces")
 	for _, i := range all {
-		state, records, size, stored := "complete", output.Count(i.Records), output.Bytes(i.Bytes), output.Bytes(i.Stored)
+		state := "complete"
+		records := output.Count(i.Records)
+		size := output.Bytes(i.Bytes)
+		stored := output.Bytes(i.Stored)
 		switch {
 		case i.Problem != nil:
 			state = "unreadable"
@@ -86,7 +89,9 @@ func printBackups(env *cli.Env, all []backup.Info, intervals []backup.Interval) 
 			state = "incomplete"
 		}
 		if state != "complete" {
-			records, size, stored = "", "", ""
+			records = ""
+			size = ""
+			stored = ""
 		}
 		t.Row(i.ID, i.Cluster, state, records, size, stored, strings.Join(i.Keyspaces, ", "))
 	}

@@ -39,7 +39,11 @@ With --once it catches up, takes a full backup if one is due, and ends. Run that
 	c.Flags().DurationVar(&o.Hold, "hold", time.Hour, "how long the cluster keeps its changes for a stopped backup, at most 24h")
 	c.Flags().BoolVar(&o.Once, "once", false, "end when the backup has reached the present")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
-		o.Keyspaces, o.Exclude, o.Init, o.NoJobs, o.Users = chosen(), flags.leave, flags.init, flags.noJobs, flags.users
+		o.Keyspaces = chosen()
+		o.Exclude = flags.leave
+		o.Init = flags.init
+		o.NoJobs = flags.noJobs
+		o.Users = flags.users
 		o.Keep, o.BytesPerSecond = flags.keep, int64(flags.rate*1e6)
 		o.Note = func(text string) { fmt.Fprintln(env.Err, time.Now().UTC().Format(time.RFC3339), text) }
 		repo, err := flags.check(c, args[0])
@@ -47,7 +51,8 @@ With --once it catches up, takes a full backup if one is due, and ends. Run that
 			err = errors.New("--interval, --full-every and --hold must be more than 0")
 		}
 		return func(ctx context.Context, db *client.DB) error {
-			if err := backup.Follow(ctx, db, repo, o); o.Once || ctx.Err() == nil {
+			err := backup.Follow(ctx, db, repo, o)
+			if o.Once || ctx.Err() == nil {
 				return err
 			}
 			return nil // being stopped is its ordinary end

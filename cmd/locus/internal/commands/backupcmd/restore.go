@@ -107,7 +107,8 @@ To undo changes within a keyspace, see "locus rewind". For ranges that have lost
 
 func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
 	o := backup.RestoreOptions{Keyspaces: keyspaces, Exclude: f.exclude, Replace: f.replace, NoJobs: f.noJobs, NoRules: f.noRules, Users: f.users, As: map[string]string{}}
-	if o.ResumeJobs = f.resumeJobs; f.resumeJobs && f.noJobs {
+	o.ResumeJobs = f.resumeJobs
+	if f.resumeJobs && f.noJobs {
 		return o, errors.New("--resume-jobs can't be combined with --no-jobs")
 	}
 	if f.as == "" {
@@ -155,7 +156,9 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 	sorting := &sizeBar{reporter: reporter, name: "sorting changes", counts: true}
 	writing := &sizeBar{reporter: reporter, name: "restoring", before: sorting}
 	checking := &sizeBar{reporter: reporter, name: "reading back", before: writing}
-	o.Sorted, o.Progress, o.Checked = sorting.set, writing.set, checking.set
+	o.Sorted = sorting.set
+	o.Progress = writing.set
+	o.Checked = checking.set
 	var jobs []client.JobStatus
 	if o.Replace {
 		jobs, _ = db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true}) // they are only named, and version 1 has none
@@ -197,7 +200,9 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 
 func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 	out := RestoredJSON{Backup: r.Backup.ID, Time: r.At.Time().UTC().Format(time.RFC3339), Timestamp: r.At.String(), Functions: r.Functions, Seconds: took.Seconds()}
-	out.Jobs, out.Omitted, out.Users = r.Jobs, r.Omitted, r.Users
+	out.Jobs = r.Jobs
+	out.Omitted = r.Omitted
+	out.Users = r.Users
 	for _, k := range r.Keyspaces {
 		out.Keyspaces = append(out.Keyspaces, RestoredKeyspaceJSON(k))
 	}

@@ -81,7 +81,10 @@ Do not rewind both a trigger's source and what the trigger maintains, because th
 		if errors.Is(err, tables.ErrNotCreated) {
 			err = cli.WithAdvice(err, tableclient.IfDropped(f.span.Table()))
 		}
-		f.Keyspace, f.Table, f.Start, f.End = env.Keyspace, f.span.Table(), bounds.Start, bounds.End
+		f.Keyspace = env.Keyspace
+		f.Table = f.span.Table()
+		f.Start = bounds.Start
+		f.End = bounds.End
 		return func(ctx context.Context, db *client.DB) error { return f.run(ctx, env, db) }, err
 	})
 	return c
@@ -239,7 +242,8 @@ func (f *rewindFlags) print(env *cli.Env, r rewind.Report) error {
 		{r.Locks, "locks", tense("leave", "left"), " of locks alone"},
 	} {
 		examples := lists.Map(row.Examples, env.Keys().Text)
-		if out[row.field] = (TallyJSON{row.Records, examples}); row.Records > int64(len(examples)) {
+		out[row.field] = (TallyJSON{row.Records, examples})
+		if row.Records > int64(len(examples)) {
 			examples = append(examples, "...")
 		}
 		if i < 3 || row.Records > 0 {
@@ -255,7 +259,8 @@ func (f *rewindFlags) print(env *cli.Env, r rewind.Report) error {
 		problems = append(problems, ProblemJSON{env.Keys().Text(p.Key), p.Err.Error()})
 		text += fmt.Sprintf("  %s: %s\n", env.Keys().Text(p.Key), output.Printable([]byte(p.Err.Error())))
 	}
-	if out["problems"] = problems; env.JSON() {
+	out["problems"] = problems
+	if env.JSON() {
 		return output.JSON(env.Out, out)
 	}
 	return env.Printf("%s%s unchanged\n", text, output.Quantity(r.Unchanged, "record"))

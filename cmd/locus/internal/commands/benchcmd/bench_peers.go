@@ -303,7 +303,8 @@ func comparisonErrors(c *sidebyside.Comparison) []string {
 		name := fmt.Sprintf(" of locus, %s, %s", r.Name, output.Quantity(r.Ranges, "range"))
 		out = append(out, failedLines(name, r.Locus.Failed)...)
 		for _, p := range peersOf(c) {
-			if other, _ := p.of(r); !seen[r.Name] {
+			other, _ := p.of(r)
+			if !seen[r.Name] {
 				out = append(out, failedLines(" of "+p.name+", "+r.Name, other.Failed)...)
 			}
 		}

@@ -133,13 +133,15 @@ func (o *checkFlags) chooseCluster(env *cli.Env, cmd *cobra.Command) error {
 		}
 	}
 	options, err := env.ClientOptions()
-	o.Existing, o.Note = &options, func(text string) { fmt.Fprintln(env.Err, text) }
+	o.Existing = &options
+	o.Note = func(text string) { fmt.Fprintln(env.Err, text) }
 	return err
 }
 
 // complete fills in the options that follow from the flags, and validates them.
 func (o *checkFlags) complete() (err error) {
-	o.Args, o.Faults = strings.Fields(o.nodeFlags), []check.Fault{}
+	o.Args = strings.Fields(o.nodeFlags)
+	o.Faults = []check.Fault{}
 	for _, f := range o.nemesis {
 		if f != "none" && !slices.Contains(o.Faults, check.Fault(f)) {
 			o.Faults = append(o.Faults, check.Fault(f))
@@ -194,7 +196,8 @@ func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
 			out.Error = cli.ErrorLine(err)
 		}
 		if wrong {
-			out.Violation, out.History = true, v.Files
+			out.Violation = true
+			out.History = v.Files
 		}
 		if err := output.JSON(env.Out, out); err != nil {
 			return err

@@ -130,7 +130,8 @@ func accumulate(records iter.Seq2[client.Item, error], into *flights.Accumulator
 		if err := into.Add(item.Key, item.Value); err != nil {
 			return fmt.Errorf("record %q: %w", item.Key, err)
 		}
-		if n++; n%1024 == 0 {
+		n++
+		if n%1024 == 0 {
 			step.Add(1024)
 		}
 	}

@@ -66,7 +66,8 @@ func (w *prober) note(i int, err error) bool {
 		w.mu.err = errors.Join(w.mu.err, fmt.Errorf("a write failed: %w", err))
 	} else {
 		s := &w.mu.writers[i]
-		if s.acks++; s.acks > 1 {
+		s.acks++
+		if s.acks > 1 {
 			s.longest = max(s.longest, now.Sub(s.last))
 		}
 		s.last = now

@@ -35,7 +35,8 @@ functions. If a deploy stops early, run it again. To roll back, deploy the earli
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		return func(ctx context.Context, db *client.DB) error {
 			file, code, err := moduleOf(ctx, env, args)
-			m, app := appclient.Module{Code: code}, appName(*name, file)
+			m := appclient.Module{Code: code}
+			app := appName(*name, file)
 			if err == nil {
 				m.Definition, err = wasm.Definition(ctx, code)
 			}
@@ -154,9 +155,11 @@ func newListing(columns string) *listing {
 }
 
 func (l *listing) add(values ...any) {
-	object, cells := make(map[string]any), make([]string, len(values))
+	object := make(map[string]any)
+	cells := make([]string, len(values))
 	for i, v := range values {
-		object[l.columns[i]], cells[i] = v, fmt.Sprint(v)
+		object[l.columns[i]] = v
+		cells[i] = fmt.Sprint(v)
 		if _, isText := v.(string); !isText { // lists and maps need no brackets
 			cells[i] = strings.Trim(strings.TrimPrefix(cells[i], "map"), "[]")
 		}
@@ -190,7 +193,8 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 	}
 	tables := newListing("table key partitioned indexes required ttl read_only")
 	for _, table := range slices.Sorted(maps.Keys(app.Tables)) {
-		t, indexes := app.Tables[table], make(map[string]any)
+		t := app.Tables[table]
+		indexes := make(map[string]any)
 		for _, x := range t.Indexes {
 			indexes[x.Name] = x.State
 		}
@@ -207,7 +211,8 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 	text := fmt.Sprintf("%s: %s, module %.12s\n", name, appStates[app.Unfinished], app.Hash)
 	object := map[string]any{"app": name, "state": appStates[app.Unfinished], "module": app.Hash}
 	for _, l := range []*listing{tables, queues, jobs, functions} {
-		if object[l.columns[0]+"s"] = l.objects; len(l.objects) > 0 {
+		object[l.columns[0]+"s"] = l.objects
+		if len(l.objects) > 0 {
 			text += "\n" + l.Text("")
 		}
 	}
@@ -219,14 +224,16 @@ func listCalls(ctx context.Context, db *client.DB, app appclient.App) (*listing,
 	l := newListing("function kind version calls one_command others")
 	report, err := db.FunctionStats(ctx, "")
 	for _, f := range slices.DeleteFunc(app.Functions, func(f client.FunctionInfo) bool { return !f.Active }) {
-		stats, share := client.FunctionStats{}, ""
+		stats := client.FunctionStats{}
+		share := ""
 		for _, s := range report.Functions {
 			if s.Name == f.Name && s.Version == f.Version && s.Calls > 0 {
 				home := s.Calls
 				for _, n := range s.LeftHome {
 					home -= min(n, home)
 				}
-				stats, share = s, fmt.Sprint(100*home/s.Calls, "%")
+				stats = s
+				share = fmt.Sprint(100*home/s.Calls, "%")
 			}
 		}
 		l.add(f.Name, f.Kind, f.Version, stats.Calls, share, stats.LeftHome)

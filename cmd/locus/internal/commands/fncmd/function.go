@@ -78,7 +78,8 @@ func functionCall(env *cli.Env) *cobra.Command {
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			var target client.Target = db
-			switch ks := db.Keyspace(env.Keyspace); {
+			ks := db.Keyspace(env.Keyspace)
+			switch {
 			case home != "":
 				target = ks.Home(homeKey)
 			case len(list) == 1:

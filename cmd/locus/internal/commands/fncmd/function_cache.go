@@ -17,7 +17,8 @@ const MaxUserCompiledBytes = 512 << 20
 // run: in the directory that LOCUS_COMPILED_DIR names, or else in the user's cache.
 func runTrial(ctx context.Context, env *cli.Env, app *local.App, module []byte, o local.Options) (*local.Report, error) {
 	chosen := env.Getenv(cli.CompiledDirVariable)
-	if o.CompiledDir = chosen; chosen == "" {
+	o.CompiledDir = chosen
+	if chosen == "" {
 		if o.CompiledDir = userCompiledDir(); o.CompiledDir != "" {
 			defer codecache.Trim(MaxUserCompiledBytes, o.CompiledDir)
 		}

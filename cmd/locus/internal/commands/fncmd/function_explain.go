@@ -118,8 +118,13 @@ func printAccount(env *cli.Env, ranges []client.RangeAccount) {
 	}
 	for _, r := range ranges {
 		row("r"+strconv.FormatUint(uint64(r.Range), 10), "s"+strconv.FormatUint(uint64(r.Store), 10), r)
-		sum.Records, sum.Bytes, sum.Fuel, sum.Time = sum.Records+r.Records, sum.Bytes+r.Bytes, sum.Fuel+r.Fuel, sum.Time+r.Time
-		sum.Requests, sum.Failed, sum.Remembered = sum.Requests+r.Requests, sum.Failed+r.Failed, sum.Remembered+r.Remembered
+		sum.Records = sum.Records + r.Records
+		sum.Bytes = sum.Bytes + r.Bytes
+		sum.Fuel = sum.Fuel + r.Fuel
+		sum.Time = sum.Time + r.Time
+		sum.Requests = sum.Requests + r.Requests
+		sum.Failed = sum.Failed + r.Failed
+		sum.Remembered = sum.Remembered + r.Remembered
 		sum.FromColumns, sum.Decoded = sum.FromColumns+r.FromColumns, sum.Decoded+r.Decoded
 	}
 	row("all", "", sum)

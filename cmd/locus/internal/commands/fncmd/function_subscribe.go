@@ -41,7 +41,8 @@ func functionSubscribe(env *cli.Env) *cobra.Command {
 			call.Codec = locuspb.Codec_RAW
 		}
 		return func(ctx context.Context, db *client.DB) (unwritten error) {
-			target, printed := client.Target(db), uint(0)
+			target := client.Target(db)
+			printed := uint(0)
 			if home != "" {
 				target = db.Keyspace(env.Keyspace).Home(homeKey)
 			}
@@ -53,7 +54,8 @@ func functionSubscribe(env *cli.Env) *cobra.Command {
 				if f.Raw {
 					m.Result.Result = append(m.Result.Result, '\n')
 				}
-				unwritten, printed = printResult(env, m.Result.Result, f.Raw), printed+1
+				unwritten = printResult(env, m.Result.Result, f.Raw)
+				printed = printed + 1
 				return unwritten == nil && printed != limit
 			})
 			if ctx.Err() != nil { // Ctrl-C

@@ -125,7 +125,10 @@ func printFunction(env *cli.Env, d client.FunctionDetails) error {
 		row := []string{strconv.FormatUint(uint64(f.Version), 10), "", f.Kind, f.Codec, f.Runtime, output.Bytes(f.Size), "-", f.Hash}
 		switch {
 		case f.Version == 0:
-			row[0], row[1], row[5], row[7] = "-", "active", "-", "-"
+			row[0] = "-"
+			row[1] = "active"
+			row[5] = "-"
+			row[7] = "-"
 		case f.Active:
 			row[1] = "active"
 		case f.Previous:

@@ -110,7 +110,8 @@ func noteJobs(ctx context.Context, env *cli.Env, db *client.DB, registered []cli
 	jobs, _ := db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
 	for _, j := range jobs {
 		for _, f := range registered {
-			if id := output.Printable([]byte(j.ID)); j.Work == f.Name && j.Version != 0 && j.Version != f.Version {
+			id := output.Printable([]byte(j.ID))
+			if j.Work == f.Name && j.Version != 0 && j.Version != f.Version {
 				fmt.Fprintf(env.Err, "warning: %s %s still runs %s version %d; to change that: locus job pause %[2]s; locus job resume %[2]s --version %[5]d\n",
 					j.Kind, id, f.Name, j.Version, f.Version)
 			}

@@ -66,7 +66,8 @@ func testProject(ctx context.Context, env *cli.Env, p *project.Project, module [
 			fmt.Fprintf(env.Err, "%s:%d: %s\n  want  %s\n  got   %s\n", file, c.line, c.command, want, strings.Join(got, "\n        "))
 		}
 	}
-	if all := output.Quantity(int64(len(calls)), "call") + " in " + file; failed > 0 {
+	all := output.Quantity(int64(len(calls)), "call") + " in " + file
+	if failed > 0 {
 		return nil, fmt.Errorf("%d of %s failed", failed, all)
 	} else if len(calls) > 0 {
 		passed = append(passed, all)

@@ -118,7 +118,8 @@ func (c *counts) hasLost(properties []dump.Property, key []byte) {
 			c.lost = map[dump.Property]Lost{}
 		}
 		lost := c.lost[p]
-		if lost.Records++; lost.Records == 1 {
+		lost.Records++
+		if lost.Records == 1 {
 			lost.First = output.Printable(key)
 		}
 		c.lost[p] = lost

@@ -32,7 +32,9 @@ func (f *examined) examineParquet(l *load) error {
 		return err
 	}
 	in.Close()
-	f.size, f.plan, f.lost = f.file.Size(), f.parquetPlan(l), in.Lost()
+	f.size = f.file.Size()
+	f.plan = f.parquetPlan(l)
+	f.lost = in.Lost()
 	return nil
 }
 

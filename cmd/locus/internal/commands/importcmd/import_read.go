@@ -211,7 +211,8 @@ func readFile(ctx context.Context, env *cli.Env, r *reading, f *examined, keyer 
 			note(f.unflagged.advice)
 		} else if records == 0 && !r.load.exported {
 			found := in.Found()
-			if told = found.Remarks; found.String() != string(importer.JSON) { // a plain JSON file needs no report
+			told = found.Remarks
+			if found.String() != string(importer.JSON) { // a plain JSON file needs no report
 				note(found.String())
 			}
 		}

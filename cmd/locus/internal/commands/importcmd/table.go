@@ -83,11 +83,15 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		if r.Differs && refusal == nil {
 			sum.Differing++
 		} else if refusal == nil {
-			if sum.Records++; r.Replaced {
+			sum.Records++
+			if r.Replaced {
 				sum.Replaced, firstReplaced = sum.Replaced+1, min(cmp.Or(firstReplaced, r.Number), r.Number)
 			}
-		} else if sum.Refused++; sum.Refused <= listedUnfit {
-			l.progress.Note(fmt.Sprintf("%s is left out: %s", l.counts.name(uint64(r.Number)), output.Printable([]byte(refusal.Error()))))
+		} else {
+			sum.Refused++
+			if sum.Refused <= listedUnfit {
+				l.progress.Note(fmt.Sprintf("%s is left out: %s", l.counts.name(uint64(r.Number)), output.Printable([]byte(refusal.Error()))))
+			}
 		}
 	})
 	if err == nil && l.exported {
@@ -130,7 +134,8 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if sum.Replaced > 0 {
 		l.progress.Note(fmt.Sprintf("%s replaced others with the same key, first %s", output.Quantity(sum.Replaced, "record"), l.counts.name(uint64(firstReplaced))))
 	}
-	if took := time.Since(begun); env.JSON() {
+	took := time.Since(begun)
+	if env.JSON() {
 		err = output.JSON(env.Out, sum)
 	} else {
 		_, err = fmt.Fprintf(env.Out, "imported %s into %s in %s: %s\n", output.Quantity(sum.Records, "record"), t.Name(), output.Duration(took), output.Rate(sum.Records, took))
@@ -175,13 +180,15 @@ func copyToTable(ctx context.Context, env *cli.Env, l *load, w *tableclient.Load
 			}
 
 			var ttl time.Duration
-			if alive := true; !r.expires.IsZero() {
+			alive := true
+			if !r.expires.IsZero() {
 				if ttl, alive = l.clock.Left(r.expires); !alive {
 					l.counts.hasExpired()
 					continue
 				}
 			}
-			if l.records++; !w.Add(tableclient.Record{Number: l.records, JSON: r.value, TTL: ttl}) {
+			l.records++
+			if !w.Add(tableclient.Record{Number: l.records, JSON: r.value, TTL: ttl}) {
 				return nil
 			}
 		}

@@ -81,7 +81,11 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		span, err0 := on.Span(env)
 		name, version, err1 := cli.NameAndVersion(args[1])
 		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
-			t.On, t.Run, t.Version, t.Where, t.Existing = span(db.Keyspace(env.Keyspace)), name, version, on.Where(on.where.expression), on.existing
+			t.On = span(db.Keyspace(env.Keyspace))
+			t.Run = name
+			t.Version = version
+			t.Where = on.Where(on.where.expression)
+			t.Existing = on.existing
 			return db.CreateTrigger(ctx, args[0], t)
 		}), cmp.Or(err0, err1, on.check())
 	})
@@ -167,7 +171,10 @@ func WindowCommand(env *cli.Env) *cobra.Command {
 			w.Lateness = cmp.Or(w.Lateness, time.Millisecond) // the least; for the client 0 means the default
 		}
 		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
-			w.On, w.Into, w.Query.Where, w.Existing = span(db.Keyspace(env.Keyspace)), db.Keyspace(into), on.Where(on.where.expression), on.existing
+			w.On = span(db.Keyspace(env.Keyspace))
+			w.Into = db.Keyspace(into)
+			w.Query.Where = on.Where(on.where.expression)
+			w.Existing = on.existing
 			job, err := db.CreateWindow(ctx, args[0], w)
 			if err == nil {
 				explainWindow(ctx, env, db, w)

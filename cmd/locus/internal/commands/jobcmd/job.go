@@ -165,7 +165,8 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 			}
 			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				where := span(db.Keyspace(env.Keyspace))
-				if opts = append(opts, client.MaxErrors(maxErrors)); byGroup {
+				opts = append(opts, client.MaxErrors(maxErrors))
+				if byGroup {
 					opts = append(opts, client.ByGroup())
 				}
 				if f.Raw {

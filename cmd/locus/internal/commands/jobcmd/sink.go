@@ -70,7 +70,11 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 	c.Flags().IntVar(&o.Batch, "batch", sink.DefaultBatch, "at most this many changes in a request")
 	c.Flags().DurationVar(&o.Takeover, "takeover", sink.DefaultTakeover, "another process takes over if this one is unresponsive for this long")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
-		o.Name, o.Where, o.Existing, o.Previous, o.Resolved = args[0], feed.where.expression, feed.existing, feed.previous, feed.resolved
+		o.Name = args[0]
+		o.Where = feed.where.expression
+		o.Existing = feed.existing
+		o.Previous = feed.previous
+		o.Resolved = feed.resolved
 		o.Expiries = feed.expiries
 		o.Note = func(text string) {
 			fmt.Fprintf(env.Err, "%s sink %s %s\n", time.Now().Format(time.RFC3339), o.Name, text)

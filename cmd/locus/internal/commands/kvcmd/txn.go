@@ -90,7 +90,8 @@ func transact(ctx context.Context, env *cli.Env, db *client.DB, writes []txnWrit
 			return err
 		}
 		for _, w := range writes {
-			if key := db.Keyspace(w.keyspace).Key(w.key); w.delete {
+			key := db.Keyspace(w.keyspace).Key(w.key)
+			if w.delete {
 				tx.Delete(key, w.opts...)
 			} else {
 				tx.Put(key, w.value, w.opts...)

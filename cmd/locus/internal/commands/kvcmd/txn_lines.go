@@ -31,7 +31,8 @@ func parseTxn(env *cli.Env, input []byte) (writes []txnWrite, err error) {
 	for i := 0; i < len(lines); {
 		number := i + 1
 		line, err := cli.ReadCommand(func() (string, error) {
-			if i++; i > len(lines) {
+			i++
+			if i > len(lines) {
 				return "", io.EOF
 			}
 			return lines[i-1], nil
@@ -161,7 +162,9 @@ type txnLine struct {
 
 // commands returns a tree of put and delete that parses flags into l. They are never run.
 func (l *txnLine) commands() *cobra.Command {
-	root, put, del := &cobra.Command{Use: "locus"}, &cobra.Command{Use: "put KEY VALUE"}, &cobra.Command{Use: "delete KEY..."}
+	root := &cobra.Command{Use: "locus"}
+	put := &cobra.Command{Use: "put KEY VALUE"}
+	del := &cobra.Command{Use: "delete KEY..."}
 	root.PersistentFlags().StringVarP(&l.Keyspace, "keyspace", "k", l.Keyspace, "")
 	root.PersistentFlags().BoolVar(&l.Hex, "hex", l.Hex, "")
 	root.PersistentFlags().BoolVar(&l.Tuple, "tuple", l.Tuple, "")

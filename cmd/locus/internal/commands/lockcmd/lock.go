@@ -89,7 +89,9 @@ func (o *options) run(ctx context.Context, env *cli.Env, name string, command *e
 	if err != nil {
 		return err
 	}
-	command.Stdin, command.Stdout, command.Stderr = env.In, env.Out, env.Err
+	command.Stdin = env.In
+	command.Stdout = env.Out
+	command.Stderr = env.Err
 	command.Env = append(os.Environ(),
 		"LOCUS_LOCK_TOKEN="+lease.Token().String(), "LOCUS_LOCK_NAME="+name, "LOCUS_LOCK_KEYSPACE="+env.Keyspace)
 	status, err := o.supervise(lease, command)

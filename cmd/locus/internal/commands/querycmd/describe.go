@@ -77,7 +77,8 @@ func printDescription(env *cli.Env, name string, d *client.Description) error {
 		if isParent(d.Fields, i) {
 			continue
 		}
-		if rows++; rows > describedRows {
+		rows++
+		if rows > describedRows {
 			break
 		}
 		t.Row(truncate(f.Name, 40), share(f.Records, d.Sampled), typeText(f), describedText(f.Least), describedText(f.Greatest), examples(f))
@@ -121,7 +122,8 @@ func share(n, all uint64) string {
 func typeText(f client.FieldDescription) string {
 	list := make([]string, len(f.Types))
 	for i, t := range f.Types {
-		if list[i] = t.Type; len(f.Types) > 1 {
+		list[i] = t.Type
+		if len(f.Types) > 1 {
 			list[i] += " " + share(t.Records, f.Records)
 		}
 	}

@@ -139,7 +139,9 @@ func (f *queryFlags) addOrder(text string) error {
 
 // complete fills in the query from the flags, and rejects combinations that are not allowed.
 func (f *queryFlags) complete(c *cobra.Command) error {
-	f.q.GroupBy, f.q.Aggregates, f.q.Select = f.group, f.agg, f.selects
+	f.q.GroupBy = f.group
+	f.q.Aggregates = f.agg
+	f.q.Select = f.selects
 	changed := c.Flags().Changed
 	for _, with := range []string{"group", "agg", "having"} {
 		if changed("select") && changed(with) {
@@ -180,7 +182,8 @@ func query(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span
 	if err != nil {
 		return err
 	}
-	if f.asOf = client.AtTimestamp(at); f.needsPipeline() {
+	f.asOf = client.AtTimestamp(at)
+	if f.needsPipeline() {
 		return pipeline(ctx, env, db, f, span)
 	}
 	opts := []client.RunOption{client.Hold(f.hold), f.asOf}
@@ -274,7 +277,8 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 			_, float := v.(float64)
 			filled[i], floats = filled[i] || v != nil, floats || float
 		}
-		if n++; n == f.limit {
+		n++
+		if n == f.limit {
 			break
 		}
 	}
@@ -393,7 +397,9 @@ func summary(r *client.QueryResult, rows uint64) string {
 func errorNotes(columns []client.Column) (notes []string) {
 	var relative, standard, count float64
 	for _, c := range columns {
-		relative, standard, count = max(relative, c.RelativeError), max(standard, c.StandardError), max(count, c.CountError)
+		relative = max(relative, c.RelativeError)
+		standard = max(standard, c.StandardError)
+		count = max(count, c.CountError)
 	}
 	if relative > 0 {
 		notes = append(notes, "quantiles are within "+percent(relative)+" of the value that has their rank")

@@ -136,7 +136,9 @@ func pipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 				return fmt.Errorf("--join-prefix: %w", err)
 			}
 		}
-		j.Span, j.Where, j.Delimiter = db.Keyspace(scope.Keyspace).Prefix(scope.Prefix), scope.And(j.Where), q.Delimiter
+		j.Span = db.Keyspace(scope.Keyspace).Prefix(scope.Prefix)
+		j.Where = scope.And(j.Where)
+		j.Delimiter = q.Delimiter
 		q.Joins = append(q.Joins, j.Join)
 	}
 	err := runPipeline(ctx, env, db, f, span, q)
@@ -188,7 +190,8 @@ func runPipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags
 	}
 	rows := uint64(0)
 	for row, err := range db.QueryRows(ctx, span, q, opts...) {
-		if endStep(); err == nil {
+		endStep()
+		if err == nil {
 			err = w.row(row)
 		}
 		if err != nil && rows > 0 {

@@ -190,7 +190,9 @@ with a growing delay. If the delivery is lost or locus is interrupted, the comma
 
 func runCommand(ctx context.Context, env *cli.Env, job *queue.Job, args []string) error {
 	c := exec.CommandContext(ctx, args[0], args[1:]...)
-	c.Stdin, c.Stdout, c.Stderr = bytes.NewReader(job.Payload), env.Out, env.Err
+	c.Stdin = bytes.NewReader(job.Payload)
+	c.Stdout = env.Out
+	c.Stderr = env.Err
 	c.Env = append(os.Environ(), "LOCUS_JOB_ID="+job.ID, "LOCUS_JOB_RECEIPT="+job.Text(), "LOCUS_JOB_DELIVERIES="+strconv.Itoa(job.Deliveries))
 	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, 500*time.Millisecond
 	err := c.Run()

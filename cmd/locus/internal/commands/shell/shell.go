@@ -197,7 +197,8 @@ func (p *session) script(ctx context.Context, keepGoing bool) error {
 		}
 		// After a failed "use" the next lines would run in the wrong keyspace, and any wrong line may have been meant as one.
 		mustEnd := unreadable || cli.ExitStatus(err) == cli.StatusUsage || errors.As(err, new(*settingError))
-		if failed.(*scriptError).count++; mustEnd {
+		failed.(*scriptError).count++
+		if mustEnd {
 			return fmt.Errorf("%w; the lines after line %d were not run", failed, begun)
 		}
 	}

@@ -36,7 +36,10 @@ At the end, all processes and files are removed, unless --keep leaves the cluste
 		if err != nil {
 			return fmt.Errorf("finding this binary: %w", err)
 		}
-		o.Binary, o.CompiledDir, o.Out, o.Progress = bin, env.Getenv(cli.CompiledDirVariable), env.Out, env.Progress()
+		o.Binary = bin
+		o.CompiledDir = env.Getenv(cli.CompiledDirVariable)
+		o.Out = env.Out
+		o.Progress = env.Progress()
 		return cli.CancelOnSignal(cmd.Context(), func(ctx context.Context) error { return demo.Run(ctx, o) })
 	}
 	return c

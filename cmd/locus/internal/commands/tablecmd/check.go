@@ -36,16 +36,21 @@ func checkCommand(env *cli.Env, verb, short string, survey func(*tables.Table, c
 			var failed error
 			problems, quarantined := 0, 0
 			err = survey(t, ctx, run, func(p tables.Problem) {
-				if problems++; p.Quarantined {
+				problems++
+				if p.Quarantined {
 					quarantined++
 				}
 				if env.JSON() {
 					failed = cmp.Or(failed, output.JSONLine(env.Out, p))
-				} else if _, err := fmt.Fprintln(env.Out, text(p.String())); failed == nil {
-					failed = err
+				} else {
+					_, err := fmt.Fprintln(env.Out, text(p.String()))
+					if failed == nil {
+						failed = err
+					}
 				}
 			})
-			switch done(); {
+			done()
+			switch {
 			case err != nil || failed != nil:
 				return cmp.Or(err, failed)
 			case problems == 0:

@@ -45,7 +45,9 @@ func parseIndex(arg string, key []tables.Field) (x tables.Index, err error) {
 	}
 	words := strings.Split(list, ",")
 	for n := len(words); n > 1 && (words[n-1] == "unique" || words[n-1] == "sparse"); n-- {
-		x.Unique, x.Sparse, words = x.Unique || words[n-1] == "unique", x.Sparse || words[n-1] == "sparse", words[:n-1]
+		x.Unique = x.Unique || words[n-1] == "unique"
+		x.Sparse = x.Sparse || words[n-1] == "sparse"
+		words = words[:n-1]
 	}
 	x.Name = name
 	x.Fields, err = parseFields(words)
@@ -210,7 +212,8 @@ func dropIndexCommand(env *cli.Env) *cobra.Command {
 		}
 		run, done := counting(env, db, "deleting entries")
 		err := t.DropIndex(ctx, run, args[0])
-		if done(); err != nil {
+		done()
+		if err != nil {
 			return err
 		}
 		return show(ctx, env, db, t)
@@ -297,7 +300,8 @@ func confirm(ctx context.Context, env *cli.Env, what string) error {
 	if env.Confirm == nil {
 		return nil
 	}
-	if fmt.Fprintln(env.Err, what); !env.Confirm(ctx) {
+	fmt.Fprintln(env.Err, what)
+	if !env.Confirm(ctx) {
 		return errors.New("canceled; nothing was changed")
 	}
 	return nil

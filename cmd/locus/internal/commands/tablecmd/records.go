@@ -191,11 +191,16 @@ func scanCommand(env *cli.Env) *cobra.Command {
 		Example: "  locus table scan box:seats acme\n  locus table scan orders --index by-customer ann --from 10 --reverse --limit 20",
 	}
 	query := queryFlags(c)
-	reverse, limit := c.Flags().Bool("reverse", false, "begin with the highest values"), c.Flags().Int("limit", 0, "maximum number of records; 0: all")
+	reverse := c.Flags().Bool("reverse", false, "begin with the highest values")
+	limit := c.Flags().Int("limit", 0, "maximum number of records; 0: all")
 	offset := c.Flags().Int("offset", 0, "number of records to skip")
 	return onSnapshot(env, c, func(r txn.Reader, t *tables.Table, args []string) error {
-		q, out, warnOf := query(args), bufio.NewWriter(env.Out), rowWarner(env)
-		q.Reverse, q.Limit, q.Offset = *reverse, *limit, *offset
+		q := query(args)
+		out := bufio.NewWriter(env.Out)
+		warnOf := rowWarner(env)
+		q.Reverse = *reverse
+		q.Limit = *limit
+		q.Offset = *offset
 		for row, err := range t.Scan(r, q) {
 			if err == nil {
 				warnOf(row)
@@ -246,9 +251,11 @@ func deleteCommand(env *cli.Env) *cobra.Command {
 			"which a query would warn is refused, so write an optional field that perhaps no record has as value.pinned.",
 		Example: "  locus table delete people 1\n  locus table delete box:seats acme --all\n  locus table delete box:seats acme --where 'buyer == $b' --param b=ann",
 	}
-	query, all := queryFlags(c), c.Flags().Bool("all", false, "delete all records that the values and the other flags select")
+	query := queryFlags(c)
+	all := c.Flags().Bool("all", false, "delete all records that the values and the other flags select")
 	changed := func(flags ...string) bool { return slices.ContainsFunc(flags, c.Flags().Changed) }
-	d, scanFlags := tableclient.Deletion{}, []string{"index", "from", "after", "through", "before"}
+	d := tableclient.Deletion{}
+	scanFlags := []string{"index", "from", "after", "through", "before"}
 	c.Flags().Var(cli.ConditionFlag(&d.Where), "where", "delete the records for which this is true, as in \"locus query\"; KEY may be a partition")
 	cli.RegisterParams(c, &d.Params)
 	describe := func(ctx context.Context, db *client.DB, _ []string) (cli.Removal, error) {
@@ -322,12 +329,14 @@ func deleteAll(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 
 // deleteMany shows the progress and the result of a deletion.
 func deleteMany(ctx context.Context, env *cli.Env, run func(context.Context, func(int64)) error) error {
-	deleted, step := int64(0), env.Progress().Step("delete", 0, progress.Things)
+	deleted := int64(0)
+	step := env.Progress().Step("delete", 0, progress.Things)
 	err := run(ctx, func(n int64) {
 		deleted += n
 		step.Add(n)
 	})
-	if step.Done(); err != nil {
+	step.Done()
+	if err != nil {
 		return fmt.Errorf("after %s: %w", output.Quantity(deleted, "record"), err)
 	}
 	return env.PrintResult(map[string]int64{"deleted": deleted}, "deleted %s\n", output.Quantity(deleted, "record"))

@@ -150,7 +150,8 @@ func show(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table) err
 		if x.Sparse {
 			line += ",sparse"
 		}
-		if scope := map[bool]string{true: "local", false: "global"}[x.Local]; t.Partitioned() && !s.Colocated {
+		scope := map[bool]string{true: "local", false: "global"}[x.Local]
+		if t.Partitioned() && !s.Colocated {
 			line += "  " + scope
 		}
 		if x.State != tables.Ready {

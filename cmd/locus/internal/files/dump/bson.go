@@ -90,7 +90,9 @@ func check(document bson.Raw, levels int) error {
 	}
 	for _, e := range elements {
 		v := e.Value()
-		text, inner, ok := "", bson.Raw(nil), true
+		text := ""
+		inner := bson.Raw(nil)
+		ok := true
 		switch v.Type {
 		case bson.TypeString:
 			text, ok = v.StringValueOK()

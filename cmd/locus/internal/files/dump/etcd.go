@@ -66,7 +66,8 @@ func (r *etcdReader) next() (Record, error) {
 		switch {
 		case r.inList:
 			r.inList, err = r.more(r.first, ']')
-			if r.first = false; err == nil && r.inList {
+			r.first = false
+			if err == nil && r.inList {
 				return r.keyValue()
 			}
 		case r.inResponse:
@@ -78,7 +79,9 @@ func (r *etcdReader) next() (Record, error) {
 			if r.expect('{') != nil {
 				return Record{}, errNotEtcd
 			}
-			r.inResponse, r.first, r.hasHeader = true, true, false
+			r.inResponse = true
+			r.first = true
+			r.hasHeader = false
 			r.responses++
 		}
 		if err != nil {
@@ -159,7 +162,8 @@ func (r *etcdReader) keyValue() (Record, error) {
 	if len(kv.Key) == 0 {
 		return Record{}, fmt.Errorf("%w: a record has no key", errNotEtcd)
 	}
-	if r.keys++; len(kv.Value) > 0 {
+	r.keys++
+	if len(kv.Value) > 0 {
 		r.values++
 	}
 	if r.metadata {

@@ -105,7 +105,8 @@ func findID(object []byte) (from, to int) {
 		name, _ := new(valueEnd).find(object[at:])
 		from = at + name + 1
 		n, _ := new(valueEnd).find(object[from:])
-		if to = from + n; string(object[at:at+name]) == `"`+idField+`"` {
+		to = from + n
+		if string(object[at:at+name]) == `"`+idField+`"` {
 			return from, to
 		}
 	}

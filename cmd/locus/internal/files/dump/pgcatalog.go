@@ -129,7 +129,8 @@ func (c *catalog) define(database string, st statement) {
 		st.take("if", "not", "exists")
 		c.createTable(c.table(takeName(database, &st)), st)
 	case st.take("create", "type"):
-		if t := (&table{objectName: takeName(database, &st)}); st.take("as") {
+		t := (&table{objectName: takeName(database, &st)})
+		if st.take("as") {
 			c.addColumns(t, st.list())
 			c.types[t.objectName] = t
 		}

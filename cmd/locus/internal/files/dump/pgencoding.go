@@ -62,7 +62,8 @@ func (d *lineDecoder) decode(line []byte, number int64) ([]byte, error) {
 	if e == nil {
 		return line, fmt.Errorf("the dump has the encoding %s, which is not supported: run pg_dump with --encoding UTF8", d.declared)
 	}
-	if d.converted++; utf8.Valid(line) {
+	d.converted++
+	if utf8.Valid(line) {
 		d.alsoUTF8++
 	}
 	text, err := e.NewDecoder().Bytes(line)

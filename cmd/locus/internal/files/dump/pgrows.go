@@ -62,7 +62,8 @@ func (r *copyReader) next() (Record, error) {
 // begin prepares for the rows of a statement, if it is COPY.
 func (r *copyReader) begin(st statement) {
 	_, columns, ok := copyStatement(r.script.database, st)
-	if r.inCopy, r.wanted = ok, false; ok && len(r.copies) > 0 {
+	r.inCopy, r.wanted = ok, false
+	if ok && len(r.copies) > 0 {
 		r.wanted, r.copies = r.copies[0], r.copies[1:]
 	}
 	if !r.wanted {
@@ -89,7 +90,8 @@ func (r *copyReader) record(row []byte, whole bool) Record {
 	var rec Record
 	n := 0
 	for cell := range bytes.SplitSeq(row, []byte{'\t'}) {
-		if n++; n > len(r.columns) || string(cell) == `\N` {
+		n++
+		if n > len(r.columns) || string(cell) == `\N` {
 			continue
 		}
 		c := r.columns[n-1]
@@ -101,7 +103,8 @@ func (r *copyReader) record(row []byte, whole bool) Record {
 		}
 		r.value = append(output.AppendText(r.value, c.name), ':')
 		begin := len(r.value)
-		if r.value = c.typ.appendJSON(r.value, r.cell); c.keyPart >= 0 {
+		r.value = c.typ.appendJSON(r.value, r.cell)
+		if c.keyPart >= 0 {
 			r.keyText[c.keyPart], r.keyJSON[c.keyPart] = append([]byte{}, r.cell...), r.value[begin:]
 		}
 	}
@@ -124,7 +127,8 @@ func (r *copyReader) record(row []byte, whole bool) Record {
 // key makes the key of the current row.
 func (r *copyReader) key() (key []byte, ambiguous bool) {
 	if r.options.Keys == JSONKeys {
-		if key = bytes.Join(r.keyJSON, []byte(",")); len(r.keyJSON) > 1 {
+		key = bytes.Join(r.keyJSON, []byte(","))
+		if len(r.keyJSON) > 1 {
 			key = slices.Concat([]byte("["), key, []byte("]"))
 		}
 		return key, false

@@ -67,7 +67,8 @@ func (s *script) row() (text []byte, whole bool, err error) {
 	if err != nil {
 		return nil, false, within(err)
 	}
-	if text, err = s.text.decode(text, s.lines); !whole { // it may end within a character, and is not imported
+	text, err = s.text.decode(text, s.lines)
+	if !whole { // it may end within a character, and is not imported
 		return text, false, nil
 	}
 	return text, true, err
@@ -103,7 +104,8 @@ func (s *script) statement() (statement, error) {
 		case t.text == ")" || atomic && t.text == "end":
 			depth--
 		}
-		if last = t; len(st) < maxTokens {
+		last = t
+		if len(st) < maxTokens {
 			st = append(st, t)
 		}
 	}
@@ -134,7 +136,8 @@ func (s *script) token() (token, error) {
 		}
 		// pg_dump doubles the quotes within strings, which then count as two strings, and never escapes them otherwise.
 		inside, rest, closed := bytes.Cut(s.rest, []byte(s.closing))
-		if s.rest = rest; s.closing == `"` && len(name) < maxName {
+		s.rest = rest
+		if s.closing == `"` && len(name) < maxName {
 			name = append(name, inside[:min(len(inside), maxName)]...)
 		}
 		switch {
@@ -160,7 +163,9 @@ func (s *script) unquoted() (token, bool) {
 	case bytes.HasPrefix(s.rest, []byte("--")):
 		n, ok = len(s.rest), false
 	case bytes.HasPrefix(s.rest, []byte("/*")):
-		s.closing, n, ok = "*/", 2, false
+		s.closing = "*/"
+		n = 2
+		ok = false
 	case c == '"':
 		s.closing, ok = `"`, false
 	case c == '\'':
@@ -203,7 +208,8 @@ func (s *script) nextLine() error {
 	if invalid != nil && !comment && err == nil { // a truncated line may end within a character
 		return invalid
 	}
-	if s.rest = text; s.closing != "" {
+	s.rest = text
+	if s.closing != "" {
 		return nil
 	}
 	if !s.decoded {
@@ -267,7 +273,8 @@ func (s *statement) word() string {
 
 // name consumes a name that may have a schema.
 func (s *statement) name() (schema, name string) {
-	if name = s.word(); s.take(".") {
+	name = s.word()
+	if s.take(".") {
 		return name, s.word()
 	}
 	return "", name
@@ -279,7 +286,9 @@ func (s *statement) list() []statement {
 		return nil
 	}
 	var elements []statement
-	all, from, depth := *s, 0, 0
+	all := *s
+	from := 0
+	depth := 0
 	for i, t := range all {
 		switch {
 		case t.quoted:
@@ -287,7 +296,8 @@ func (s *statement) list() []statement {
 			if i > from {
 				elements = append(elements, all[from:i])
 			}
-			if from = i + 1; t.text == ")" {
+			from = i + 1
+			if t.text == ")" {
 				*s = all[from:]
 				return elements
 			}

@@ -121,7 +121,9 @@ func (c *catalog) list(tables []*table) string {
 }
 
 func (c *catalog) sized(t *table) string {
-	parts, rows, inserts := t.parts(), int64(0), false
+	parts := t.parts()
+	rows := int64(0)
+	inserts := false
 	for _, part := range parts {
 		rows, inserts = rows+part.rows, inserts || part.hasInserts
 	}

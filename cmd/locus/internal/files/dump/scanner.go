@@ -116,7 +116,8 @@ func (e *valueEnd) find(part []byte) (int, bool) {
 		case e.depth == 0 && (c == ',' || c == '}' || c == ']' || isSpace(c)):
 			return i, true
 		case c == '}' || c == ']':
-			if e.depth--; e.depth == 0 {
+			e.depth--
+			if e.depth == 0 {
 				return i + 1, true
 			}
 		}

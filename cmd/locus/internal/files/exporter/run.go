@@ -49,7 +49,8 @@ var errInterrupted = errors.New("it was interrupted")
 //
 // It reads as of the timestamp at, or at a fresh one if that is 0.
 func Run(ctx context.Context, ks *client.Keyspace, span client.Span, at client.Timestamp, selects func(key []byte) bool, format Format, open func() (*File, error), seen func(int64)) (r Result, err error) {
-	if r.Timestamp = at; at == 0 {
+	r.Timestamp = at
+	if at == 0 {
 		if r.Timestamp, err = ks.Fresh(ctx, span); err != nil {
 			return r, err
 		}

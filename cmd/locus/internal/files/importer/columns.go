@@ -58,7 +58,9 @@ func (c *Columns) findTypes() {
 		for i := range t.columns {
 			col := &t.columns[i]
 			if why, ok := text[col.name]; ok && col.kind != Text && !col.typed {
-				col.kind, col.asWritten, col.why = Text, false, why
+				col.kind = Text
+				col.asWritten = false
+				col.why = why
 			}
 			c.compare(col, t.file)
 		}

@@ -33,7 +33,8 @@ func readTables(t *testing.T, o Options, texts []string, apart bool) (values, fo
 		o.Name = string(rune('a' + i))
 		p, err := Examine(&textSource{text: text}, o)
 		require.NoError(t, err)
-		if plans = append(plans, p); apart {
+		plans = append(plans, p)
+		if apart {
 			read(p, text)
 		}
 	}

@@ -48,7 +48,8 @@ func (r *converter) next() (Record, error) {
 
 // convert returns the JSON that the value of a field becomes, or nil if the field is left out.
 func (r *converter) convert(name string, value []byte) ([]byte, error) {
-	text, quoted := value, value[0] == '"'
+	text := value
+	quoted := value[0] == '"'
 	if quoted {
 		text = rawjson.Unquote(value)
 	}

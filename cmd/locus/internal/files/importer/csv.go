@@ -147,7 +147,8 @@ func (t *table) examine(s Source, o Options) (*table, error) {
 	o.Columns = t.shared
 	t.forget()
 	escaped, plain := newTable(o), o
-	if o.quotes = escapedQuotes; t.bare > 0 {
+	o.quotes = escapedQuotes
+	if t.bare > 0 {
 		o.quotes = escapedCells
 	}
 	if escaped.preview(s, o) == nil && escaped.doubt == 0 {
@@ -260,7 +261,12 @@ func (t *table) preview(s Source, o Options) error {
 		defer again.Close()
 		text = again
 	}
-	defer func() { t.doubt, t.bare, t.joined, t.rows = t.rows.doubt, t.rows.bare, t.rows.joined, nil }()
+	defer func() {
+		t.doubt = t.rows.doubt
+		t.bare = t.rows.bare
+		t.joined = t.rows.joined
+		t.rows = nil
+	}()
 	if err := t.begin(text, o); err != nil {
 		return err
 	}
@@ -274,7 +280,8 @@ func (t *table) preview(s Source, o Options) error {
 			return err
 		}
 		if r := t.rows; t.records > 1 && r.blank > 0 && r.blank == r.line-1 {
-			if t.gaps++; t.gaps == 1 {
+			t.gaps++
+			if t.gaps == 1 {
 				t.below, t.aboveGap = newSample(r.cell(0), r.line), t.records-1
 			}
 		}
@@ -383,7 +390,8 @@ func (t *table) begin(in io.Reader, o Options) error {
 	if t.dialect.marked {
 		header = header[1:]
 	}
-	if t.rows.width = len(header); t.columns != nil {
+	t.rows.width = len(header)
+	if t.columns != nil {
 		return nil
 	}
 	return t.name(header, o.Types)

@@ -290,7 +290,9 @@ func newView(b beginning, separator byte, quotes quoting) (view, error) {
 			v.endless = s.joined > 0 && !v.joined
 			break
 		}
-		v.doubt, v.bare, v.joined = s.doubt > 0, s.bare > 0, s.joined > 0
+		v.doubt = s.doubt > 0
+		v.bare = s.bare > 0
+		v.joined = s.joined > 0
 		row := viewRow{line: s.line}
 		for i := range s.row {
 			text := string(s.cell(i))

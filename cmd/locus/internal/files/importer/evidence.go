@@ -48,7 +48,9 @@ func (v *view) valueAbove(row int) string {
 // isAmongEqual says whether more than half of the values below a cell are of its kind. A year can name a column of
 // numbers, but not one of at least three years.
 func (v *view) isAmongEqual(row, column int, k kind) bool {
-	values, same, years := 0, 0, 0
+	values := 0
+	same := 0
+	years := 0
 	for _, r := range v.rows[row+1:] {
 		if column >= len(r.cells) || kindOf(r.cells[column]) == noCell {
 			continue

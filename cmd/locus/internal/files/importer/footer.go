@@ -116,7 +116,8 @@ func (t *table) findNotes() {
 	}
 	t.notes = sample{}
 	if t.isAlone() {
-		if t.alone++; t.alone == 1 && len(bytes.Fields(r.cell(0))) > max(2, t.dialect.words) {
+		t.alone++
+		if t.alone == 1 && len(bytes.Fields(r.cell(0))) > max(2, t.dialect.words) {
 			t.unsure = newSample(r.cell(0), r.line)
 		}
 	}

@@ -83,11 +83,14 @@ func separatorName(s string) string {
 func (f Found) columns() string {
 	const narrow, remarks = 12, 4
 	var words []string
-	count, printed, more := map[Type]int{}, 0, 0
+	count := map[Type]int{}
+	printed := 0
+	more := 0
 	for _, c := range f.Columns {
 		count[c.Type]++
 		if c.Remark != "" {
-			if printed++; printed > remarks {
+			printed++
+			if printed > remarks {
 				more++
 				c.Remark = ""
 			}

@@ -103,7 +103,9 @@ func (v *view) checkHeader(at int) error {
 	if value == "" || v.isProven(at) {
 		return nil
 	}
-	names, line, skip := exampleHeader(len(v.rows[at].cells)), v.rows[at].line, ""
+	names := exampleHeader(len(v.rows[at].cells))
+	line := v.rows[at].line
+	skip := ""
 	if slices.ContainsFunc(v.rows[:at], func(r viewRow) bool { return !strings.HasPrefix(r.cells[0], "#") }) {
 		skip = fmt.Sprintf("--skip %d ", line-1)
 	}

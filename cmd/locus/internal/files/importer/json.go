@@ -271,7 +271,9 @@ func (r *jsonReader) enterEnvelope(n int, err error) {
 		return
 	}
 	if name != "" {
-		r.envelope, r.place, r.lines = name, inArray, false
+		r.envelope = name
+		r.place = inArray
+		r.lines = false
 		r.remark = fmt.Sprintf("the records are those of its field %q", name)
 		r.window.use(begin)
 	}

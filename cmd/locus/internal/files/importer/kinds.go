@@ -102,7 +102,9 @@ func (v *view) recordIn(row int) string {
 // isLikeThose says whether a value of kind k looks like at least half of the values below it, or has none below it.
 // Figures and dated cells count as alike, because codes mix them; but a date above numbers is a column name.
 func (v *view) isLikeThose(row, column int, k kind) bool {
-	values, like, same := 0, 0, 0
+	values := 0
+	like := 0
+	same := 0
 	for _, r := range v.rows[row+1:] {
 		if column >= len(r.cells) {
 			continue
@@ -128,7 +130,9 @@ func (v *view) isLikeThose(row, column int, k kind) bool {
 // isCode says whether a text has digits and letters at the same places as at least half of the texts below it, like p1
 // above p2.
 func (v *view) isCode(row, column int) bool {
-	shape, values, same := shapeOf(v.rows[row].cells[column]), 0, 0
+	shape := shapeOf(v.rows[row].cells[column])
+	values := 0
+	same := 0
 	if !strings.Contains(shape, "0") {
 		return false
 	}

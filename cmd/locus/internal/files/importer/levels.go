@@ -76,7 +76,9 @@ func (v *view) areLevels(first, last, n int) bool {
 	if slices.ContainsFunc(v.rows[first:last+1], func(r viewRow) bool { return len(r.cells) != v.width }) || slices.Contains(names[n:], "") || strings.Join(top[n:], "") == "" {
 		return false
 	}
-	unnamed, repeated, typed := top[0] == "", repeats(top[n:]), v.areTyped(last, n)
+	unnamed := top[0] == ""
+	repeated := repeats(top[n:])
+	typed := v.areTyped(last, n)
 	words := !slices.ContainsFunc(names[n:], func(c string) bool { return kindOf(c) == figure })
 	return typed && (unnamed || repeated || words && len(names)-n > 1) || unnamed && repeated && v.repeatsLabels(first, last, n)
 }

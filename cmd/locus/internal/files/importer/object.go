@@ -130,7 +130,8 @@ func (b *bracket) find(text []byte) bool {
 			b.depth++
 			b.deepest = max(b.deepest, b.depth)
 		case '}', ']':
-			if b.depth--; b.depth <= 0 {
+			b.depth--
+			if b.depth <= 0 {
 				return true
 			}
 		}

@@ -17,7 +17,10 @@ func (s *rowScanner) quoted(text []byte, i int) (c cell, after int, lines int64,
 		return plain, i, 0, nil
 	}
 	begin++
-	limit, stray, escaped := len(text), 0, false // stray is the position after the first quote that is text
+	// stray is the position after the first quote that is text
+	limit := len(text)
+	stray := 0
+	escaped := false
 	for at := begin; ; {
 		n := bytes.IndexByte(text[at:limit], '"')
 		switch {
@@ -147,7 +150,9 @@ func (s *rowScanner) guardedText(c *cell, text []byte) []byte {
 	spaces := bytes.Index(s.buf[c.from:c.to], text) // that were trimmed
 	inner = unescape(inner, false)
 	c.from += int32(spaces + 2)
-	c.to, c.quoted, c.guarded = c.from+int32(len(inner)), true, true
+	c.to = c.from + int32(len(inner))
+	c.quoted = true
+	c.guarded = true
 	return inner
 }
 

@@ -84,7 +84,9 @@ func Examine(s Source, o Options) (*Plan, error) {
 		if p.aligned, err = align(s, o); err != nil {
 			return nil, err
 		}
-		o.Delimiter, o.Quotes, o.quotes = string(columnSeparator), "no", literalQuotes
+		o.Delimiter = string(columnSeparator)
+		o.Quotes = "no"
+		o.quotes = literalQuotes
 		p.options, s = o, alignedSource{s, p.aligned}
 	}
 	if f == CSV {
@@ -142,7 +144,8 @@ func findFormat(s Source, o Options) (Format, error) {
 	}
 	if o.HeaderLine > 1 {
 		below := &rowScanner{buf: head, end: len(head), eof: true}
-		if _ = below.skip(int64(o.HeaderLine) - 1); jsonStart.Match(head[below.at:]) { // it reads nothing, so it can't fail
+		_ = below.skip(int64(o.HeaderLine) - 1)
+		if jsonStart.Match(head[below.at:]) { // it reads nothing, so it can't fail
 			return JSON, nil
 		}
 	}

@@ -85,7 +85,8 @@ func remarkLines(text []byte) (lines int64, size int, more bool) {
 		if whole && !isRemark(string(bytes.TrimRight(line[:min(len(line), 2)], "\r"))) {
 			break // "#tag" can be a header or a record
 		}
-		if at += len(line); whole {
+		at += len(line)
+		if whole {
 			at++
 			ends = append(ends, at)
 		}

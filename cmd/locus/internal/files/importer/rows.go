@@ -101,7 +101,8 @@ func (s *rowScanner) next() error {
 			s.findBare(s.buf[begin:after])
 		}
 		if lines > 1 && s.joined == 0 && s.joinsRows(s.buf[begin:after]) {
-			if s.joined = s.line; s.strict {
+			s.joined = s.line
+			if s.strict {
 				return s.errJoined()
 			}
 		}
@@ -125,7 +126,9 @@ var errMore = errors.New("more of the text is needed")
 // cut finds the cells of the row that begins at s.at. It returns where the next row begins, and the number of line ends
 // before that. It changes nothing but s.row, so it can be repeated with more text in the buffer.
 func (s *rowScanner) cut() (after int, lines int64, err error) {
-	text, i, separator := s.buf[:s.end], s.at, s.separator
+	text := s.buf[:s.end]
+	i := s.at
+	separator := s.separator
 	if i == len(text) {
 		if s.eof {
 			return 0, 0, io.EOF

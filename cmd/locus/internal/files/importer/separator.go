@@ -57,7 +57,8 @@ func (v *view) isAligned(at int) bool {
 	}
 	var lines []string
 	for _, r := range v.rows[at:] {
-		if lines = append(lines, r.cells[0]); r.gap {
+		lines = append(lines, r.cells[0])
+		if r.gap {
 			break
 		}
 	}

@@ -132,7 +132,9 @@ func (t *table) checkTotal() {
 	if len(t.columns) < 2 {
 		return
 	}
-	r, total, at := t.rows, &t.total, 0
+	r := t.rows
+	total := &t.total
+	at := 0
 	for at+1 < len(t.columns) && len(r.cell(at)) == 0 {
 		at++
 	}
@@ -153,7 +155,8 @@ func (t *table) checkTotal() {
 		}
 		return
 	}
-	if total.n++; total.n == 1 {
+	total.n++
+	if total.n == 1 {
 		total.first, total.above = newSample(label, r.line), t.records-1
 		if total.block > 0 {
 			total.above = total.block
@@ -192,7 +195,9 @@ func (t *table) checkRow() (skip bool, err error) {
 	for n < len(t.columns) && t.columns[n].title == "" {
 		n++
 	}
-	last, same, rule := 0, n >= len(t.columns), r.line <= t.ruler
+	last := 0
+	same := n >= len(t.columns)
+	rule := r.line <= t.ruler
 	for i := range r.row {
 		text := bytes.TrimSpace(r.cell(i))
 		if len(text) > 0 || t.isKept(i) {

@@ -109,7 +109,11 @@ const settled = 1000
 // begin begins another file.
 func (p *profile) begin(file string) {
 	p.rewritten = [2]bool{p.twice(false), p.twice(true)}
-	p.file, p.written, p.points, p.commas, p.zeros = file, decimals{}, decimals{}, decimals{}, 0
+	p.file = file
+	p.written = decimals{}
+	p.points = decimals{}
+	p.commas = decimals{}
+	p.zeros = 0
 }
 
 func (p *profile) sample(text []byte, line int64) sample {
@@ -246,7 +250,8 @@ func (c *column) findType(separator byte) {
 	case have&^plain == 0:
 		c.kind, c.asWritten = Number, true
 	case have&commaDecimal != 0 && have&(pointDecimal|commaThousands) == 0:
-		if c.kind = Comma; separator == ',' {
+		c.kind = Comma
+		if separator == ',' {
 			c.kind = Text
 			c.why = fmt.Sprintf("%s has a decimal comma", p.last)
 		}

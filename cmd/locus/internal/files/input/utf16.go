@@ -42,7 +42,9 @@ func (r *utf16Reader) Read(p []byte) (int, error) {
 func (r *utf16Reader) fill() {
 	n, err := r.in.Read(r.buf[r.left:])
 	b := r.buf[:r.left+n]
-	r.out, r.given, r.err = r.out[:0], 0, err
+	r.out = r.out[:0]
+	r.given = 0
+	r.err = err
 	r.left = copy(r.buf, b[r.decode(b):])
 	if r.left > 0 && errors.Is(err, io.EOF) {
 		r.out = append(r.out, broken)

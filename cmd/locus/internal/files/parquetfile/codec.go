@@ -17,7 +17,8 @@ func supported(codec format.CompressionCodec) bool {
 // decompressPage returns the levels and the values of a page.
 func decompressPage(codec format.CompressionCodec, h *format.PageHeader, stored []byte) ([]byte, error) {
 	levels, compressed := int64(0), codec != format.Uncompressed
-	if v2 := h.DataPageHeaderV2.V; h.Type == format.DataPageV2 {
+	v2 := h.DataPageHeaderV2.V
+	if h.Type == format.DataPageV2 {
 		levels = int64(v2.RepetitionLevelsByteLength) + int64(v2.DefinitionLevelsByteLength) // they are not compressed
 		compressed = compressed && (!v2.IsCompressed.Valid || v2.IsCompressed.V)
 	}

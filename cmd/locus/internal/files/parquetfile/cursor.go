@@ -45,7 +45,8 @@ func (c *cursor) fill() error {
 			c.buf = make([]parquet.Value, batch)
 		}
 		n, err := c.reader.ReadValues(c.buf)
-		if c.values = c.buf[:n]; c.wide {
+		c.values = c.buf[:n]
+		if c.wide {
 			narrow(c.values)
 		}
 		switch {
@@ -62,7 +63,9 @@ func (c *cursor) fill() error {
 
 func (c *cursor) release() {
 	parquet.Release(c.page)
-	c.page, c.reader, c.values = nil, nil, nil
+	c.page = nil
+	c.reader = nil
+	c.values = nil
 }
 
 func (c *cursor) close() {

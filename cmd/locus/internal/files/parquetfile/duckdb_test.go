@@ -23,7 +23,9 @@ func duckdb(t *testing.T, dir, sql string) []string {
 	testflag.Program(t, "duckdb")
 	c := exec.CommandContext(t.Context(), "duckdb", "-init", os.DevNull, "-batch", "-bail", "-list", "-noheader")
 	var errs strings.Builder
-	c.Dir, c.Stdin, c.Stderr = dir, strings.NewReader(sql), &errs
+	c.Dir = dir
+	c.Stdin = strings.NewReader(sql)
+	c.Stderr = &errs
 	out, err := c.Output()
 	require.NoError(t, err, errs.String())
 	return strings.FieldsFunc(string(out), func(c rune) bool { return c == '\n' })

@@ -123,7 +123,9 @@ func (e *element) value() (*field, error) {
 	if !isList && !isMap || len(e.children) > 1 || !entry.repeated() {
 		return e.with(objectForm, e.children, (*element).field)
 	}
-	form, children, as := listForm, entry.children, (*element).field
+	form := listForm
+	children := entry.children
+	as := (*element).field
 	switch {
 	case isMap && len(entry.children) == 2:
 		form = mapForm

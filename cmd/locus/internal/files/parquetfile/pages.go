@@ -86,7 +86,9 @@ func (p *plainPages) next() error {
 		body = withoutPadding(body, &h.DataPageHeader.V, p.column)
 	}
 	p.at += int64(n + len(stored))
-	h.CRC, h.CompressedPageSize, h.UncompressedPageSize = 0, int32(len(body)), int32(len(body))
+	h.CRC = 0
+	h.CompressedPageSize = int32(len(body))
+	h.UncompressedPageSize = int32(len(body))
 	p.body = body
 	p.header, err = thrift.Marshal(new(thrift.CompactProtocol), h)
 	return err

@@ -56,7 +56,8 @@ func (x *rangeIndex) rows() int64 {
 func (x *rangeIndex) appendField(dst []byte, row int64) []byte {
 	dst = append(output.AppendText(append(dst, ','), x.name), ':')
 	at := len(dst)
-	if dst = strconv.AppendInt(dst, x.start+row*x.step, 10); x.quoted {
+	dst = strconv.AppendInt(dst, x.start+row*x.step, 10)
+	if x.quoted {
 		return quote(dst, at)
 	}
 	return dst

@@ -195,7 +195,8 @@ func TestLakeTables(t *testing.T) {
 				require.ErrorContains(t, CheckNotInTable(name), "a table of "+kind+", whose Parquet files include deleted rows", name)
 			}
 		}
-		if _, err := Files(table); kind != "" {
+		_, err := Files(table)
+		if kind != "" {
 			require.ErrorContains(t, err, "a table of "+kind)
 		}
 	}

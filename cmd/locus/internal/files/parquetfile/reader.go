@@ -94,7 +94,8 @@ func Open(in *io.SectionReader, o Options) (_ *Reader, err error) {
 		}
 		r.suffix = append(output.AppendText(append(r.suffix, ','), c.Name), ':')
 		at := len(r.suffix)
-		if r.suffix = append(r.suffix, c.JSON...); c.JSON != "null" && slices.Contains(o.Text, c.Name) {
+		r.suffix = append(r.suffix, c.JSON...)
+		if c.JSON != "null" && slices.Contains(o.Text, c.Name) {
 			r.suffix = quote(r.suffix, at)
 		}
 	}
@@ -143,7 +144,8 @@ func (r *Reader) Next() (_ Row, err error) {
 		return Row{}, err
 	}
 	r.text = r.row(r.text[:0], r.fields)
-	if r.text = r.text[:len(r.text)-1]; r.index != nil {
+	r.text = r.text[:len(r.text)-1]
+	if r.index != nil {
 		r.text = r.index.appendField(r.text, r.given)
 	}
 	r.text = append(append(r.text, r.suffix...), '}')

@@ -59,7 +59,9 @@ func replaceFooter(file, footer []byte) []byte {
 func TestScalars(t *testing.T) {
 	fixed := func(s string) parquet.Value { return parquet.FixedLenByteArrayValue([]byte(s)) }
 	text := func(s string) parquet.Value { return parquet.ByteArrayValue([]byte(s)) }
-	i32, i64, double := parquet.Int32Value, parquet.Int64Value, parquet.Leaf(parquet.DoubleType)
+	i32 := parquet.Int32Value
+	i64 := parquet.Int64Value
+	double := parquet.Leaf(parquet.DoubleType)
 	for _, c := range []struct {
 		node  parquet.Node
 		value parquet.Value

@@ -262,7 +262,9 @@ func timeOf(unit time.Duration, utc bool) scalar {
 // appendInterval appends a duration of ISO 8601. Months, days and milliseconds can't be converted to each other.
 func appendInterval(dst []byte, v parquet.Value) ([]byte, error) {
 	b := v.ByteArray()
-	months, days, millis := binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint32(b[8:])
+	months := binary.LittleEndian.Uint32(b)
+	days := binary.LittleEndian.Uint32(b[4:])
+	millis := binary.LittleEndian.Uint32(b[8:])
 	return fmt.Appendf(dst, `"P%dM%dDT%d.%03dS"`, months, days, millis/1000, millis%1000), nil
 }
 

@@ -170,7 +170,10 @@ func (s *survey) addElements(at *shape, array jsonValue, depth int) {
 // collapse makes a JSON column of the shape, and returns the number of fields that it drops.
 func (s *shape) collapse() int {
 	n := s.countFields()
-	s.kinds, s.fields, s.byName, s.element = isAnything, nil, nil, nil
+	s.kinds = isAnything
+	s.fields = nil
+	s.byName = nil
+	s.element = nil
 	return n
 }
 

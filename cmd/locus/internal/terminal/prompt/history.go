@@ -74,7 +74,8 @@ func (h *History) Add(line string) error {
 	}
 	// The line is one write to a file that is open for appending, so lines of two shells don't mix.
 	_, err = f.WriteString(line + "\n")
-	if closed := f.Close(); err == nil {
+	closed := f.Close()
+	if err == nil {
 		err = closed
 	}
 	return err

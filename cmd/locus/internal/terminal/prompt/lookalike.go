@@ -40,7 +40,11 @@ func breakInComment(comment string) *Lookalike {
 
 // isInvisible says whether a character has no effect that can be seen behind the beginning of a word.
 func isInvisible(beginning string, r rune) bool {
-	const mongolianVowelSeparator, firstTag, lastTag = 0x180e, 0xe0020, 0xe007f
+	const (
+		mongolianVowelSeparator = 0x180e
+		firstTag                = 0xe0020
+		lastTag                 = 0xe007f
+	)
 	if unicode.In(r, unicode.Join_Control, unicode.Variation_Selector) || r == mongolianVowelSeparator || firstTag <= r && r <= lastTag {
 		last, size := utf8.DecodeLastRuneInString(beginning) // these shape emoji and the letters of some scripts
 		return size == 0 || size == 1 && unicode.IsLetter(last)

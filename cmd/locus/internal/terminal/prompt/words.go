@@ -44,7 +44,9 @@ func Split(line string) Line {
 		if !s.inWord && s.quote == 0 {
 			switch word := firstWord(line[i:]); {
 			case word == "|":
-				s.Pipe, s.HasPipe, s.Last = strings.TrimSpace(line[i+1:]), true, len(line)
+				s.Pipe = strings.TrimSpace(line[i+1:])
+				s.HasPipe = true
+				s.Last = len(line)
 				return s.Line
 			case word == "#":
 				s.Last, s.Lookalike = len(line), cmp.Or(s.Lookalike, breakInComment(line[i:]))

@@ -128,7 +128,9 @@ func (s *supervisor) run(orders <-chan order, signals <-chan os.Signal) (status 
 		case own := <-signals:
 			s.note(own.(syscall.Signal), boottime.Now())
 		case w := <-exited:
-			status, s.endedAt, s.interrupted = shellStatus(w), boottime.Now(), s.interrupted || w.Signaled()
+			status = shellStatus(w)
+			s.endedAt = boottime.Now()
+			s.interrupted = s.interrupted || w.Signaled()
 		case <-allGone:
 			return status
 		case <-tick:

@@ -76,8 +76,11 @@ func (p *Process) send(o order) { _ = json.NewEncoder(p.pipe).Encode(o) } // the
 // descendants have ended too. Otherwise they are left alone.
 func (p *Process) Wait() (status int, err error) {
 	defer p.pipe.Close()
-	if err := p.watchdog.Wait(); p.watchdog.ProcessState == nil {
-		return 0, err
+	{
+		err := p.watchdog.Wait()
+		if p.watchdog.ProcessState == nil {
+			return 0, err
+		}
 	}
 	return shellStatus(p.watchdog.ProcessState.Sys().(syscall.WaitStatus)), nil
 }

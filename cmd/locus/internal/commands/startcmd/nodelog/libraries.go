@@ -18,7 +18,10 @@ func TakeLibraries(l *slog.Logger) {
 
 	// gRPC writes a message to the writer of its severity and to those of all lower ones. So the one writer gets each
 	// message once, from the severity on that gRPC's own variable names.
-	info, warning, failure, to := io.Discard, io.Discard, io.Discard, io.Writer(grpcWriter{l})
+	info := io.Discard
+	warning := io.Discard
+	failure := io.Discard
+	to := io.Writer(grpcWriter{l})
 	switch strings.ToLower(os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) {
 	case "info":
 		info = to

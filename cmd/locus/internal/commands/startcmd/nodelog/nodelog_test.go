@@ -56,7 +56,9 @@ func TestLibraries(t *testing.T) {
 	var out bytes.Buffer
 	l, err := New(&out, JSON, slog.LevelWarn)
 	require.NoError(t, err)
-	before, writer, flags := slog.Default(), log.Writer(), log.Flags()
+	before := slog.Default()
+	writer := log.Writer()
+	flags := log.Flags()
 	defer func() {
 		slog.SetDefault(before)
 		log.SetOutput(writer)

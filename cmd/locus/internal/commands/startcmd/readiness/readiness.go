@@ -29,7 +29,9 @@ type Block struct {
 
 // WriteText writes the block as text.
 func (b Block) WriteText(w io.Writer) error {
-	security, scheme, page := "TLS", "http", "the cluster in a browser"
+	security := "TLS"
+	scheme := "http"
+	page := "the cluster in a browser"
 	if b.Insecure {
 		security = "none (--insecure: loopback only)"
 	}
