@@ -39,7 +39,7 @@ import (
 	"github.com/locuskv/locus/server/internal/member/drain"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/member/recoverer"
-	"github.com/locuskv/locus/server/internal/observe/views"
+	"github.com/locuskv/locus/server/internal/observe/inspect"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/internal/ranges/checks"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
@@ -148,7 +148,7 @@ func (n *node) storeOptions() raftstore.Options {
 		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat, Eraser: &n.eraser,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
 		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, OnContention: n.loads.Contended, OnRoundTrip: n.speed.RoundTrip,
-		NameKey:       func(key []byte) string { return views.NameKey(n.cmap, key) },
+		NameKey:       func(key []byte) string { return inspect.NameKey(n.cmap, key) },
 		RunProcedure:  func(t raftstore.ProcedureTask, done func(error)) { n.procedures.StartTask(t, done) }, // only after AdmitCall
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows), OnFull: n.alerts.RangeFull,
 		OnBacklog: n.alerts.Backlog,
@@ -178,7 +178,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 	n.driverHost = &heartbeat.DriverHost{
 		OnHeartbeat: n.keeper.Heartbeat,
 		Store:       s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
-		KnownRanges: n.views.KnownRanges, AskForRanges: n.views.AskForRanges, Awaited: make(chan struct{}, 1),
+		KnownRanges: n.inspect.KnownRanges, AskForRanges: n.inspect.AskForRanges, Awaited: make(chan struct{}, 1),
 		Options: placement.Options{
 			ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: sizes.Small, LargeRangeBytes: sizes.Large},
 			Clock: n.clock, EraseJobs: func(by hlc.Timestamp) bool { return n.jobs.EraseHistory(by) },
@@ -257,7 +257,7 @@ func assembleServices(n *node) {
 		Peers: n.peers, DriverHost: n.driverHost, Reporter: n.reporter, Log: n.log,
 	}
 	n.catalog.Admit = n.fnService.AdmitDeployed
-	n.views = views.Service{
+	n.inspect = inspect.Service{
 		Ident: n.ident, Self: n.self, Store: n.store, Clock: n.clock, Map: n.cmap, Loads: n.loads,
 		Peers: n.peers, Finder: n.finder, Reporter: n.reporter, Log: n.log,
 	}
@@ -267,7 +267,7 @@ func assembleServices(n *node) {
 	})
 	files := checker.Files{
 		Dir:     n.dir.File(datadir.DamageDir),
-		UserKey: func(global []byte) (string, []byte, bool) { return views.UserKey(n.cmap, global) },
+		UserKey: func(global []byte) (string, []byte, bool) { return inspect.UserKey(n.cmap, global) },
 	}
 	n.checks = checks.New(n.background,
 		checks.Config{Files: files, Store: n.store, Map: n.cmap, Finder: n.finder, Reporter: n.reporter},
@@ -282,7 +282,7 @@ type gatewayCluster struct{ n *node }
 
 func (c gatewayCluster) Tile(span keys.Span) []clustermap.Piece { return c.n.cmap.Tile(span) }
 func (c gatewayCluster) SizedRoutes(ctx context.Context, span keys.Span) []api.Route {
-	return c.n.views.SizedRoutes(ctx, span)
+	return c.n.inspect.SizedRoutes(ctx, span)
 }
 
 func (c gatewayCluster) Learn(routes []api.Route) { c.n.cmap.Learn(routes) }
@@ -318,7 +318,7 @@ func (n *node) self() *locuspb.NodeInfo {
 	info.AvailableBytes = d.Available
 	info.UsedBytes = n.usedBytes()
 	info.MinFreeBytes, info.NearlyFull = d.Limit, d.NearlyFull
-	info.Requests, info.OldTransactions = n.loads.Requests(), n.views.OldTransactions()
+	info.Requests, info.OldTransactions = n.loads.Requests(), n.inspect.OldTransactions()
 	if n.store != nil {
 		c, flow := n.store.ClockState(), n.store.FlowStats()
 		info.Pressure, info.Stalls = flow.Pressure, recentStalls(flow.Stalls)

@@ -6,7 +6,7 @@
 //	clients ──gRPC──▶ locusService ─▶ dispatch ─▶ raftstore.Store ◀─ functions
 //	                       ├─▶ gateway ─▶ kvclient ─▶ rangerun (range functions)
 //	                       ├─▶ jobhost (jobs and pipelines)
-//	                       ├─▶ fnservice, views, drain, checks (administration)
+//	                       ├─▶ fnservice, inspect, drain, checks (administration)
 //	                       └─▶ heartbeat.CallDriver ─▶ placement driver
 //	nodes ────gRPC──▶ nodeService ─▶ transport.Receiver ─▶ raftstore.Store
 //

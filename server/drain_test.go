@@ -57,7 +57,7 @@ func TestDrain(t *testing.T) {
 			return info.GetDraining()
 		})
 		for _, n := range []*node{drained, other} {
-			require.Empty(t, n.views.Local().Status().ClockOff, "its clock is right")
+			require.Empty(t, n.inspect.Local().Status().ClockOff, "its clock is right")
 		}
 
 		var log *locuspb.PlacementLogResponse

@@ -44,7 +44,7 @@ func TestAnswersWithoutADriver(t *testing.T) {
 				last, dir = n, d
 			}
 		}
-		eventually(t, "the last node to know the keyspaces", func() bool { return len(last.views.KnownKeyspaces()) == 3 })
+		eventually(t, "the last node to know the keyspaces", func() bool { return len(last.inspect.KnownKeyspaces()) == 3 })
 		for d, n := range c.by {
 			if n != last {
 				c.set(d, nil)

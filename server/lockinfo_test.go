@@ -15,7 +15,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/server/internal/observe/views"
+	"github.com/locuskv/locus/server/internal/observe/inspect"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -112,7 +112,7 @@ func TestStuckTransactionIsShown(t *testing.T) {
 		requirePart := func(parts []client.TransactionPart) {
 			require.Len(t, parts, 1)
 			got := parts[0]
-			require.Greater(t, got.Age, views.OldTransactionAge)
+			require.Greater(t, got.Age, inspect.OldTransactionAge)
 			// A new placement driver knows nothing of a range whose only replica is down.
 			got.Age = 0
 			got.AnchorRange = cmp.Or(got.AnchorRange, from.ID)

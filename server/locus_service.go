@@ -30,8 +30,8 @@ import (
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/observe/activity"
+	"github.com/locuskv/locus/server/internal/observe/inspect"
 	"github.com/locuskv/locus/server/internal/observe/tracing"
-	"github.com/locuskv/locus/server/internal/observe/views"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 	"github.com/locuskv/locus/udf/operators"
 )
@@ -143,11 +143,11 @@ func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequ
 }
 
 func (s *locusService) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
-	return s.n.views.Routes(ctx, req)
+	return s.n.inspect.Routes(ctx, req)
 }
 
 func (s *locusService) HotKeys(ctx context.Context, req *locuspb.HotKeysRequest) (*locuspb.HotKeysResponse, error) {
-	return s.n.views.HotKeys(ctx, req)
+	return s.n.inspect.HotKeys(ctx, req)
 }
 
 func (s *locusService) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
@@ -226,15 +226,15 @@ func isOwn(k *locuspb.Keyspace) bool { return placement.IsOwn(k.Name) }
 func (s *locusService) allKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 	if req.FormerId != 0 { // clients ask whenever they miss a task, and all nodes know of a rename when it returns
 		other := func(k *locuspb.Keyspace) bool { return !slices.Contains(k.FormerIds, req.FormerId) }
-		return &locuspb.ListKeyspacesResponse{Keyspaces: slices.DeleteFunc(s.n.views.KnownKeyspaces(), other)}, nil
+		return &locuspb.ListKeyspacesResponse{Keyspaces: slices.DeleteFunc(s.n.inspect.KnownKeyspaces(), other)}, nil
 	}
 	if !req.LocalViewWillDo {
 		return s.keyspaces(ctx, req)
 	}
-	return views.OrLocal(ctx, &s.n.views,
+	return inspect.OrLocal(ctx, &s.n.inspect,
 		func(ctx context.Context) (*locuspb.ListKeyspacesResponse, error) { return s.keyspaces(ctx, req) },
 		func(h *locuspb.LocalView) *locuspb.ListKeyspacesResponse {
-			return &locuspb.ListKeyspacesResponse{Keyspaces: s.n.views.KnownKeyspaces(), LocalView: h}
+			return &locuspb.ListKeyspacesResponse{Keyspaces: s.n.inspect.KnownKeyspaces(), LocalView: h}
 		})
 }
 
@@ -386,10 +386,10 @@ func (s *locusService) TransferRange(ctx context.Context, req *locuspb.TransferR
 }
 
 func (s *locusService) ListNodes(ctx context.Context, req *locuspb.ListNodesRequest) (*locuspb.ListNodesResponse, error) {
-	return views.OrLocal(ctx, &s.n.views,
+	return inspect.OrLocal(ctx, &s.n.inspect,
 		func(ctx context.Context) (*locuspb.ListNodesResponse, error) { return s.nodes(ctx, req) },
 		func(h *locuspb.LocalView) *locuspb.ListNodesResponse {
-			return &locuspb.ListNodesResponse{Nodes: s.n.views.Local().Nodes, LocalView: h}
+			return &locuspb.ListNodesResponse{Nodes: s.n.inspect.Local().Nodes, LocalView: h}
 		})
 }
 
@@ -407,11 +407,11 @@ func (s *locusService) nodes(ctx context.Context, req *locuspb.ListNodesRequest)
 
 // Status returns the driver's view of the cluster, with the ids and version of the node that was asked.
 func (s *locusService) Status(ctx context.Context, req *locuspb.StatusRequest) (*locuspb.StatusResponse, error) {
-	resp, err := views.OrLocal(ctx, &s.n.views,
+	resp, err := inspect.OrLocal(ctx, &s.n.inspect,
 		func(ctx context.Context) (*locuspb.StatusResponse, error) { return s.status(ctx, req) },
 		func(h *locuspb.LocalView) *locuspb.StatusResponse {
-			resp := s.n.views.Local().Status()
-			resp.Keyspaces, resp.LocalView = uint64(len(slices.DeleteFunc(s.n.views.KnownKeyspaces(), isOwn))), h
+			resp := s.n.inspect.Local().Status()
+			resp.Keyspaces, resp.LocalView = uint64(len(slices.DeleteFunc(s.n.inspect.KnownKeyspaces(), isOwn))), h
 			resp.ClusterVersion = &locuspb.ClusterVersion{Number: uint32(s.n.gate.Version())}
 			return resp
 		})

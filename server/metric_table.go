@@ -115,7 +115,7 @@ func takeSample(n *node) *sample {
 		refusesFiles: n.creds.own.ReloadFailed(),
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.Lag(), consumers: n.jobs.Consumers(), checks: n.checks.Info(),
-		old: n.views.OldTransactions(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
+		old: n.inspect.OldTransactions(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
 		auth: n.authority.Stats(), procedures: n.procedures.Stats(), subscribed: n.subscribed,
 	}
 	t := n.replicaCounter.Totals(n.store)

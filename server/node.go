@@ -56,8 +56,8 @@ import (
 	"github.com/locuskv/locus/server/internal/member/recoverer"
 	"github.com/locuskv/locus/server/internal/member/speed"
 	"github.com/locuskv/locus/server/internal/observe/activity"
+	"github.com/locuskv/locus/server/internal/observe/inspect"
 	"github.com/locuskv/locus/server/internal/observe/tracing"
-	"github.com/locuskv/locus/server/internal/observe/views"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/internal/ranges/checks"
 	"github.com/locuskv/locus/server/internal/ranges/load"
@@ -129,7 +129,7 @@ type node struct {
 
 	// These are values, so that components which are created before them can be given their methods.
 	fnService fnservice.Service
-	views     views.Service
+	inspect   inspect.Service
 
 	jobsReady     atomic.Bool // jobs is set
 	dispatching   atomic.Bool // dispatcher is set
@@ -361,8 +361,8 @@ func (n *node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.checks.Run(n.background) })
 	n.wg.Go(func() { n.tracker.Run(n.background) })
 	n.wg.Go(func() { n.history.Run(n.background, func() history.Reading { return takeReading(n) }) })
-	n.wg.Go(func() { n.views.AssumeKeyspaces(n.background, n.recovery) })
-	n.wg.Go(func() { n.views.FindOldTransactions(n.background) })
+	n.wg.Go(func() { n.inspect.AssumeKeyspaces(n.background, n.recovery) })
+	n.wg.Go(func() { n.inspect.FindOldTransactions(n.background) })
 	n.wg.Go(func() { n.disk.Run(n.background, n.reporter.Refresh) })
 	return nil
 }

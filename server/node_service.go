@@ -156,7 +156,7 @@ func (s *nodeService) AwaitMap(ctx context.Context, _ *locuspb.AwaitMapRequest) 
 }
 
 func (s *nodeService) RangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
-	return s.n.views.RangeLocks(ctx, req)
+	return s.n.inspect.RangeLocks(ctx, req)
 }
 
 func (s *nodeService) DigestRange(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {

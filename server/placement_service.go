@@ -94,7 +94,7 @@ func (s *locusService) ExplainRange(ctx context.Context, req *locuspb.ExplainRan
 			return d.ExplainRange(ids.RangeID(req.RangeId))
 		})
 	if err == nil && !heartbeat.Forwarded(ctx) {
-		resp.Locks = s.n.views.LocksOf(ctx, resp.Route, resp.Nodes)
+		resp.Locks = s.n.inspect.LocksOf(ctx, resp.Route, resp.Nodes)
 	}
 	return resp, err
 }

@@ -49,7 +49,7 @@ func (n *node) stop(ctx context.Context) error {
 		leave = n.gossip.Abort
 	}
 	if n.failure() == nil {
-		n.views.WarnOfQuorum()
+		n.inspect.WarnOfQuorum()
 		_ = n.drain.HandOverToStop(ctx, drain.HandOverTime) // the remaining ranges hold elections
 	}
 	n.cancel()

@@ -43,7 +43,7 @@ func (n *node) answerForLost(req *locuspb.Request) *locuspb.Response {
 	case req.GetUnlock() != nil:
 		return &locuspb.Response{Result: &locuspb.Response_Unlock{Unlock: &locuspb.UnlockResponse{RangeEnd: span.End}}}
 	case settle.GetDeadline() != 0:
-		n.views.LogLostWrites(settle.Id)
+		n.inspect.LogLostWrites(settle.Id)
 		return &locuspb.Response{Result: &locuspb.Response_Settle{Settle: &locuspb.SettleResponse{Gone: settle.Deadline + 1}}}
 	}
 	return nil

@@ -1,6 +1,6 @@
 // Package table stores Go structs as JSON records with a primary key and secondary indexes.
 //
-// It is a typed view of the tables that the command line, the HTTP API and procedures in other languages also use. The
+// It is a typed interface to the tables that the command line, the HTTP API and procedures in other languages also use. The
 // cluster stores a table's definition, and each write maintains the indexes that it finds there, whether or not the
 // program declares them.
 //

@@ -65,10 +65,10 @@ func Define[T any](name string, key []string, indexes ...Index) (*Table[T], erro
 	if err := t.Validate(spec); err != nil {
 		return nil, err
 	}
-	view := &tables.View{
+	mapping := &tables.Mapping{
 		Spec: spec, Decode: decoderOf[T](), Codec: codecsOf(record), KeepUnknown: rawjson.KeepUnknown[T],
 	}
-	return &Table[T]{tables.NewHandle(t.WithView(view))}, nil
+	return &Table[T]{tables.NewHandle(t.WithMapping(mapping))}, nil
 }
 
 // MustDefine is like Define, but panics on an error. It is meant for package-level variables.
@@ -104,7 +104,7 @@ func declareFields(spec *tables.Spec, record reflect.Type, names []string) (fiel
 	return fields, nil
 }
 
-// codecsOf returns the tables.View.Codec of a record type. It also serves indexes that the program does not declare.
+// codecsOf returns the tables.Mapping.Codec of a record type. It also serves indexes that the program does not declare.
 func codecsOf(record reflect.Type) func(tables.Field) tables.Codec {
 	var known sync.Map // by name; nil if the type has no such field
 	return func(stored tables.Field) tables.Codec {
@@ -120,7 +120,7 @@ func codecsOf(record reflect.Type) func(tables.Field) tables.Codec {
 	}
 }
 
-// decoderOf returns the tables.View.Decode of a record type.
+// decoderOf returns the tables.Mapping.Decode of a record type.
 func decoderOf[T any]() func([]byte) (any, error) {
 	unmarshal := json.Unmarshal
 	if exactjson.HoldsAny[T]() { // other types need not pay for its checks

@@ -39,7 +39,7 @@ func GetBy[T any](ctx context.Context, db *client.DB, t *table.Table[T], index s
 // List is Table.List with the guarantees of client.DB.ViewAvailable. A page of up to 100 records without an offset usually
 // takes two round trips.
 func List[T any](ctx context.Context, db *client.DB, t *table.Table[T], q table.Query) (page table.Page[T], _ error) {
-	err := tableclient.ViewPage(ctx, db, 0, tables.Of(t), tables.Query(q), func(r txn.Reader) (err error) {
+	err := tableclient.ReadPage(ctx, db, 0, tables.Of(t), tables.Query(q), func(r txn.Reader) (err error) {
 		page, err = t.List(r, q)
 		return err
 	})

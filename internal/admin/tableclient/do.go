@@ -36,7 +36,7 @@ func do(ctx context.Context, db *client.DB, home txn.Key, ops []txops.Op) (resul
 var listAtHome = client.NewFunc[[]byte, []byte](txops.ListView, client.Raw)
 
 // ListAtHome returns the JSON of a small page of a colocated table, which its leaseholder reads in one request. For any
-// other page, and after any error, it returns nil, and the caller uses ViewPage.
+// other page, and after any error, it returns nil, and the caller uses ReadPage.
 func ListAtHome(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query) []byte {
 	if guess, _ := t.Guess(); !guess.Colocated || at != 0 || !q.Small() {
 		return nil

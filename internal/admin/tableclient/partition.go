@@ -31,7 +31,7 @@ func Partition(ctx context.Context, db *client.DB, t *tables.Table) error {
 		}
 	}
 
-	t = t.WithView(nil)
+	t = t.WithMapping(nil)
 	if err := t.MoveRecords(ctx, Runner(db)); err != nil {
 		return Explain(t, err)
 	}

@@ -22,7 +22,7 @@ func Get(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Tabl
 		return err
 	}
 	if at != 0 {
-		err = View(ctx, db, at, get)
+		err = ReadAt(ctx, db, at, get)
 	} else if !ReadShort(ctx, db, t, index == tables.Primary, get) {
 		err = read(ctx, db, func(r txn.Tx) error { return get(r) })
 	}
@@ -38,15 +38,15 @@ func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Ta
 	return row.JSON, nil
 }
 
-// ViewPage is View for a function that reads one page of a query, and can run up to three times. Writes cannot starve it,
+// ReadPage is ReadAt for a function that reads one page of a query, and can run up to three times. Writes cannot starve it,
 // because the last run is on a snapshot.
-func ViewPage(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query, list func(txn.Reader) error) (err error) {
+func ReadPage(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query, list func(txn.Reader) error) (err error) {
 	short := func(r txn.Reader) error {
 		err = list(r)
 		return err
 	}
 	if at != 0 || !q.Small() || !ReadShort(ctx, db, t, false, short) {
-		err = View(ctx, db, at, list)
+		err = ReadAt(ctx, db, at, list)
 	}
 	return err
 }

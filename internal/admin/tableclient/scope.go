@@ -107,7 +107,7 @@ func ScopeOf(ctx context.Context, db *client.DB, name, partition string) (Scope,
 	return s, nil
 }
 
-// Reader returns a txn.Reader that makes each read with some options. Unlike a view, it asks only the ranges that it reads.
+// Reader returns a txn.Reader that makes each read with some options. Unlike DB.View, it asks only the ranges that it reads.
 func Reader(ctx context.Context, db *client.DB, opts ...client.ReadOption) txn.Reader {
 	return reader{ctx, db, opts[:len(opts):len(opts)]}
 }

@@ -32,8 +32,8 @@ func Runner(db *client.DB) tables.Runner {
 	}
 }
 
-// View runs f on the data as of a timestamp, or on a fresh snapshot if that is 0.
-func View(ctx context.Context, db *client.DB, at client.Timestamp, f func(txn.Reader) error) error {
+// ReadAt runs f on the data as of a timestamp, or on a fresh snapshot if that is 0.
+func ReadAt(ctx context.Context, db *client.DB, at client.Timestamp, f func(txn.Reader) error) error {
 	if at == 0 {
 		return Runner(db).View(ctx, f)
 	}
@@ -44,7 +44,7 @@ func View(ctx context.Context, db *client.DB, at client.Timestamp, f func(txn.Re
 	return snapshot.View(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
 }
 
-// Fresh returns a timestamp at which all pages of a query can be read. Like a view, it waits a second for the whole
+// Fresh returns a timestamp at which all pages of a query can be read. Like DB.View, it waits a second for the whole
 // cluster. After that, it needs only the ranges of the query.
 func Fresh(ctx context.Context, db *client.DB, t *tables.Table, q tables.Query) (client.Timestamp, error) {
 	brief, cancel := context.WithTimeout(ctx, time.Second)
@@ -201,7 +201,7 @@ func checkEmpty(ctx context.Context, db *client.DB, t *tables.Table, found [2]*c
 	return nil
 }
 
-// read runs a few reads. Unlike a view, a transaction contacts only the ranges of their keys.
+// read runs a few reads. Unlike DB.View, a transaction contacts only the ranges of their keys.
 func read(ctx context.Context, db *client.DB, f func(txn.Tx) error) error {
 	return Runner(db).Transact(idempotency.Without(ctx), f)
 }

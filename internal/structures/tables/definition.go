@@ -110,7 +110,7 @@ func (d *definition) index(name string) *index {
 	return nil
 }
 
-// parse returns the definition in a record, after checking its primary key against the view.
+// parse returns the definition in a record, after checking its primary key against the mapping.
 func (t *Table) parse(raw []byte) (*definition, error) {
 	d := lastSeen.get(t.name)
 	if d == nil || string(d.raw) != string(raw) {
@@ -119,8 +119,8 @@ func (t *Table) parse(raw []byte) (*definition, error) {
 		}
 		lastSeen.put(t.name, d)
 	}
-	if t.view != nil && !slices.Equal(d.spec.Key, t.view.Spec.Key) {
-		return nil, t.Errorf(ErrMismatch, "the primary key is %s, but this program declares %s", d.Key, shapeOf(t.view.Spec.Key))
+	if t.mapping != nil && !slices.Equal(d.spec.Key, t.mapping.Spec.Key) {
+		return nil, t.Errorf(ErrMismatch, "the primary key is %s, but this program declares %s", d.Key, shapeOf(t.mapping.Spec.Key))
 	}
 	return d, nil
 }
@@ -244,7 +244,7 @@ func (t *Table) store(tx txn.Tx, s *stored) error {
 		err = client.AdmitAppsFormat(t.name)
 	}
 	if client, ok := tx.(admitter); ok && err == nil && s.addsArray {
-		err = client.AdmitArrayIndex(t.name, ArrayWarning, t.view != nil) // other callers show Warnings
+		err = client.AdmitArrayIndex(t.name, ArrayWarning, t.mapping != nil) // other callers show Warnings
 	}
 	if err != nil {
 		return err

@@ -1,5 +1,5 @@
 // Package tables is the one implementation of tables: JSON records with a primary key and secondary indexes. Package
-// table is its typed view for Go programs, and package txops offers it to other languages.
+// table is its typed interface for Go programs, and package txops offers it to other languages.
 //
 // All keys are tuples. A plain table, such as "users", has two keyspaces of its own:
 //

@@ -37,8 +37,8 @@ func (t *Table) getDefinition(r txn.Reader, keyspace string, key []byte) (raw []
 // Guess returns what the definition probably is. An operation needs that to find its partition.
 func (t *Table) Guess() (s Spec, known bool) {
 	d := lastSeen.get(t.name)
-	if t.view != nil {
-		s = t.view.Spec
+	if t.mapping != nil {
+		s = t.mapping.Spec
 		s.Colocated = d != nil && d.Colocated // a program does not declare the layout
 		return s, true
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// manyBytes bounds the result of GetMany without a view, which a node may have to hold.
+// manyBytes bounds the result of GetMany without a mapping, which a node may have to hold.
 const manyBytes = 16 << 20
 
 // GetMany is GetBy for up to MaxPageSize keys. It returns a row for each, which is nil if there is no such record. It reads
@@ -39,7 +39,7 @@ func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error
 			return nil, err
 		}
 		for i, record := range records {
-			if size += len(record.Value); t.view == nil && size > manyBytes {
+			if size += len(record.Value); t.mapping == nil && size > manyBytes {
 				return nil, t.Errorf(ErrInvalid, "the records have more than %d MiB; ask for fewer at a time", manyBytes>>20)
 			}
 			if rows[owners[i]] == nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Query is table.Query, which has the documentation. Without a view, a value is anything that encodes as the JSON of
+// Query is table.Query, which has the documentation. Without a mapping, a value is anything that encodes as the JSON of
 // its field, or the text of a number or a bool.
 type Query struct {
 	Index                        string
@@ -148,7 +148,7 @@ func (p *plan) narrow(q Query) error {
 		return errors.New("the query has a bound, but its list of equal values leaves no field for it")
 	}
 	for i, value := range unpacked(equal) {
-		if f := p.order().Fields[i]; p.view == nil && f.Missing != Null && sameElement(value, f.Zero()) {
+		if f := p.order().Fields[i]; p.mapping == nil && f.Missing != Null && sameElement(value, f.Zero()) {
 			p.fixedAtZero = append(p.fixedAtZero, f)
 		}
 	}
@@ -225,7 +225,7 @@ func (s scope) keyOf(key []any) ([]byte, error) {
 
 // KeyOfRow is KeyOf for the primary key in a row.
 func (t *Table) KeyOfRow(s Spec, r *Row) ([]byte, error) {
-	if t.view == nil {
+	if t.mapping == nil {
 		if err := t.assuming(s).checkGiven(r); err != nil {
 			return nil, t.Errorf(ErrInvalid, "%w", err)
 		}
@@ -266,7 +266,7 @@ func (t *Table) packValues(x *Index, values []any) (packed []byte, _ error) {
 		switch {
 		case err != nil:
 			return nil, err
-		case x.Name == Primary && t.view != nil && !sameElement(given, stored):
+		case x.Name == Primary && t.mapping != nil && !sameElement(given, stored):
 			return nil, fmt.Errorf("JSON changes the key field %q from %#v to %#v", f.Name, given, stored)
 		case x.Sparse && f.empty(stored):
 			return nil, fmt.Errorf("the sparse index %q leaves out records whose field %q is %#v", x.Name, f.Name, stored)

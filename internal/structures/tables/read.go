@@ -15,14 +15,14 @@ const (
 	defaultPageSize = 100
 	// MaxPageSize records, with their entries, are half of what a transaction may read.
 	MaxPageSize = 5000
-	// Without a view, a page may be for a node to hold. It is then read in small batches, and ends after pageBytes.
+	// Without a mapping, a page may be for a node to hold. It is then read in small batches, and ends after pageBytes.
 	smallBatch = 128
 	pageBytes  = 4 << 20
 )
 
 // recordBatch returns the most records that are read at a time. A page reads one more than it returns.
 func (t *Table) recordBatch() int {
-	if t.view == nil {
+	if t.mapping == nil {
 		return smallBatch
 	}
 	return MaxPageSize + 1
@@ -31,7 +31,7 @@ func (t *Table) recordBatch() int {
 // Get returns the record with a primary key, or ErrNotFound.
 func (t *Table) Get(r txn.Reader, key []any) (*Row, error) {
 	var missing error
-	if guess, _ := t.Guess(); t.view != nil && !guess.Colocated { // a view needs no definition for a record that it finds
+	if guess, _ := t.Guess(); t.mapping != nil && !guess.Colocated { // a mapping needs no definition for a record that it finds
 		row, err := t.assuming(guess).get(r, key)
 		if !errors.Is(err, ErrNotFound) {
 			return row, err
@@ -107,7 +107,7 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 		if !counts(row) {
 			return true
 		}
-		if count == q.Limit || t.view == nil && size > pageBytes {
+		if count == q.Limit || t.mapping == nil && size > pageBytes {
 			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, p.cursorArea().place(p.area().logical(last)))))
 			return false
 		}

@@ -33,7 +33,7 @@ func (t *Table) Require(ctx context.Context, run Runner, fields []string) error 
 	if err != nil || len(announced.Unchecked) == 0 {
 		return err
 	}
-	lacking := t.WithView(nil).findLacking(ctx, run, announced.Unchecked)
+	lacking := t.WithMapping(nil).findLacking(ctx, run, announced.Unchecked)
 	if lacking != nil && !errors.As(lacking, new(*RecordError)) {
 		return lacking
 	}

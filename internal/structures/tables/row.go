@@ -16,7 +16,7 @@ import (
 // Row is a record. Its key and its index entries are always derived from its JSON.
 type Row struct {
 	JSON   []byte
-	Record any // what View.Decode has made of the JSON; nil without a view
+	Record any // what Mapping.Decode has made of the JSON; nil without a mapping
 	// Warning is set if a query for a zero value has selected the row although it lacks the field.
 	Warning string
 	key     []byte // the packed primary key
@@ -168,8 +168,8 @@ func (t *Table) decodeJSON(value []byte) (r *Row, err error) {
 		return nil, errNotObject
 	}
 	r = &Row{JSON: value}
-	if t.view != nil {
-		r.Record, err = t.view.Decode(value)
+	if t.mapping != nil {
+		r.Record, err = t.mapping.Decode(value)
 	} else if !json.Valid(value) {
 		err = errNotObject
 	}
@@ -180,14 +180,14 @@ func (t *Table) decodeJSON(value []byte) (r *Row, err error) {
 }
 
 // Decode returns a new Row.Record for the JSON of a row.
-func (t *Table) Decode(value []byte) (any, error) { return t.view.Decode(value) }
+func (t *Table) Decode(value []byte) (any, error) { return t.mapping.Decode(value) }
 
 // Encode returns the row that a Go program's record is stored as. record has the type of Row.Record.
 func (t *Table) Encode(record any) (*Row, error) {
 	b, err := exactjson.Marshal(record)
 	if _, changed := err.(*exactjson.TextError); changed {
 		// A refusal would stop a program that merely cuts a string in the middle of a character.
-		t.view.warned.Do(func() {
+		t.mapping.warned.Do(func() {
 			log.Printf("locus: table %q: a string is not UTF-8, so JSON replaces bytes of it; use a []byte", t.name)
 		})
 		b, err = json.Marshal(record)
@@ -199,13 +199,13 @@ func (t *Table) Encode(record any) (*Row, error) {
 	if err != nil {
 		return nil, t.Errorf(ErrInvalid, "the record could not be read back: %w", err)
 	}
-	for _, f := range t.view.Spec.Key {
+	for _, f := range t.mapping.Spec.Key {
 		// Otherwise records with different keys could overwrite each other.
 		if given, stored := t.codec(f).Of(record), t.codec(f).Of(r.Record); !sameElement(given, stored) {
 			return nil, t.Errorf(ErrInvalid, "JSON changes the key field %q from %#v to %#v", f.Name, given, stored)
 		}
 	}
-	for _, x := range t.view.Spec.Indexes {
+	for _, x := range t.mapping.Spec.Indexes {
 		for _, f := range x.Fields {
 			if c := t.codec(f); c != nil && f.empty(c.Of(r.Record)) && !f.empty(c.Of(record)) {
 				return nil, t.Errorf(ErrInvalid, "JSON drops the field %q of the index %q", f.Name, x.Name)
@@ -215,7 +215,7 @@ func (t *Table) Encode(record any) (*Row, error) {
 	return r, nil
 }
 
-// NewRow returns the row for the JSON of a caller who has no view.
+// NewRow returns the row for the JSON of a caller who has no mapping.
 func (t *Table) NewRow(record []byte) (*Row, error) {
 	var compact bytes.Buffer
 	switch err := json.Compact(&compact, record); {
@@ -229,7 +229,7 @@ func (t *Table) NewRow(record []byte) (*Row, error) {
 	return &Row{JSON: compact.Bytes()}, nil
 }
 
-// checkGiven refuses the records of a caller without a view that would be stored under keys which it does not expect.
+// checkGiven refuses the records of a caller without a mapping that would be stored under keys which it does not expect.
 // It rewrites a record where encoding/json would otherwise read other values than the indexes, or none.
 func (s scope) checkGiven(r *Row) error {
 	check := func(fields []Field, required bool) error {
@@ -287,15 +287,15 @@ func (s scope) decodeAt(key, value []byte) (*Row, error) {
 	return r, nil
 }
 
-// rowAt is decodeAt for callers that treat a bad record like a missing one. A record that only the writer's view cannot
+// rowAt is decodeAt for callers that treat a bad record like a missing one. A record that only the writer's mapping cannot
 // decode has valid entries, so the writer gets it without a Record.
 func (s scope) rowAt(key, value []byte) *Row {
 	if value == nil {
 		return nil
 	}
 	r, err := s.decodeAt(key, value)
-	if err != nil && s.writing && s.view != nil {
-		s.Table = s.WithView(nil)
+	if err != nil && s.writing && s.mapping != nil {
+		s.Table = s.WithMapping(nil)
 		return s.rowAt(key, value)
 	}
 	return r

@@ -23,12 +23,12 @@ func (t *Table) KeyAt(key []byte) []any { return unpacked(t.spread().logical(key
 // definition. While s.Moving is set, the elements must be a whole key.
 func (t *Table) Prefix(s Spec, elements []byte) []byte { return t.recordsIn(s).place(elements) }
 
-// PartitionPrefix returns the prefix of the partition with a value, or nil if none is given. REQUIRES: t has a view.
+// PartitionPrefix returns the prefix of the partition with a value, or nil if none is given. REQUIRES: t has a mapping.
 func (t *Table) PartitionPrefix(value []any) ([]byte, error) {
 	if len(value) > 1 || len(value) == 1 && !t.Partitioned() {
 		return nil, t.Errorf(ErrInvalid, "%d values are given for a partition; a partitioned table takes one, and others none", len(value))
 	}
-	prefix, err := t.packValues(&Index{Fields: t.view.Spec.Key}, value)
+	prefix, err := t.packValues(&Index{Fields: t.mapping.Spec.Key}, value)
 	if err != nil {
 		return nil, t.Errorf(ErrInvalid, "%w", err)
 	}

@@ -172,7 +172,7 @@ func (t *Table) Validate(s Spec) error {
 func (t *Table) ValidateNew(fields []Field) error {
 	for _, f := range fields {
 		_, subscript, _ := strings.Cut(f.Name, "[")
-		if t.view == nil && strings.HasPrefix(strings.TrimLeft(subscript, "0123456789-*"), "]") {
+		if t.mapping == nil && strings.HasPrefix(strings.TrimLeft(subscript, "0123456789-*"), "]") {
 			return t.Errorf(ErrInvalid, "the field %q is an element of an array, which a key or an index cannot have; "+
 				"copy it to a field of its own, or index all elements of an array of scalars, as in tags[]:string", f.Name)
 		}

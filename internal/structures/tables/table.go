@@ -22,15 +22,15 @@ const (
 type Table struct {
 	name     string
 	keyspace string
-	member   string // the part of the name after the colon; empty in a plain table
-	view     *View  // nil: records are only JSON
+	member   string   // the part of the name after the colon; empty in a plain table
+	mapping  *Mapping // nil: records are only JSON
 	ttl      time.Duration
 	verbatim bool
 	indexed  func(records int64) // may be nil
 }
 
-// View is what a Go program knows about a table besides the stored definition.
-type View struct {
+// Mapping is what a Go program knows about a table besides the stored definition.
+type Mapping struct {
 	Spec Spec // as the program declares it
 	// Decode returns the Row.Record of a JSON object.
 	Decode func(json []byte) (any, error)
@@ -68,9 +68,9 @@ func notInName(c rune) bool {
 	return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune("-_.", c))
 }
 
-// WithView returns a handle that reads records as a Go program does.
-func (t Table) WithView(v *View) *Table {
-	t.view = v
+// WithMapping returns a handle that reads records as a Go program does.
+func (t Table) WithMapping(m *Mapping) *Table {
+	t.mapping = m
 	return &t
 }
 
@@ -98,19 +98,19 @@ func (t *Table) Partitioned() bool { return t.member != "" }
 // Keyspaces returns the keyspace of the records, and that of the indexes that are not local.
 func (t *Table) Keyspaces() []string { return []string{t.keyspace, t.keyspace + IndexSuffix} }
 
-// Declared returns what the program of a view declares. Without a view, it returns the zero Spec.
+// Declared returns what the program of a mapping declares. Without a mapping, it returns the zero Spec.
 func (t *Table) Declared() Spec {
-	if t.view == nil {
+	if t.mapping == nil {
 		return Spec{}
 	}
-	return t.view.Spec
+	return t.mapping.Spec
 }
 
 func (t *Table) codec(f Field) Codec {
-	if t.view == nil || f.Array {
+	if t.mapping == nil || f.Array {
 		return nil
 	}
-	return t.view.Codec(f)
+	return t.mapping.Codec(f)
 }
 
 // findIndex returns the index with a name, or nil.

@@ -31,7 +31,7 @@ func (t *Table) Put(tx txn.Tx, r *Row) error {
 	}
 	old := w.rowAt(w.key, w.before) // a bad record can be replaced, although its entries stay until Repair
 	if old != nil && old.Record != nil && w.keepsUnknown() {
-		r.JSON = t.view.KeepUnknown(old.JSON, old.Record, r.JSON)
+		r.JSON = t.mapping.KeepUnknown(old.JSON, old.Record, r.JSON)
 	}
 	return w.finish(old, r)
 }
@@ -39,7 +39,7 @@ func (t *Table) Put(tx txn.Tx, r *Row) error {
 // keepsUnknown reports whether a Put must keep the fields that a Go program lacks. It need not in the tables that a
 // released program could write to, where Put is the way to remove a field.
 func (s scope) keepsUnknown() bool {
-	return s.view != nil && (s.Protected || slices.ContainsFunc(s.live, func(x *index) bool { return findIndex(s.view.Spec.Indexes, x.Name) == nil }))
+	return s.mapping != nil && (s.Protected || slices.ContainsFunc(s.live, func(x *index) bool { return findIndex(s.mapping.Spec.Indexes, x.Name) == nil }))
 }
 
 // Update replaces the record with a primary key by what change returns, and returns that. change must not modify old.
@@ -63,8 +63,8 @@ func (t *Table) Update(tx txn.Tx, key []any, change func(old *Row) (*Row, error)
 	if !bytes.Equal(r.key, old.key) {
 		return nil, t.Errorf(ErrInvalid, "an update cannot change the primary key from %s to %s", FormatKey(old.key), FormatKey(r.key))
 	}
-	if t.view != nil {
-		r.JSON = t.view.KeepUnknown(old.JSON, old.Record, r.JSON)
+	if t.mapping != nil {
+		r.JSON = t.mapping.KeepUnknown(old.JSON, old.Record, r.JSON)
 	}
 	if w.expiry.TTL == 0 {
 		if w.expiry.Expires, err = w.expiryOf(tx, w.key); err != nil {
@@ -148,7 +148,7 @@ func (t *Table) begin(tx txn.Tx, locate locator) (*writer, error) {
 
 // setKey derives the key of a row that is to be written.
 func (w *writer) setKey(r *Row) (err error) {
-	if w.view == nil {
+	if w.mapping == nil {
 		err = w.checkGiven(r)
 	}
 	if err == nil {

@@ -40,7 +40,7 @@ func TestRefusalsSuggestNoGrantOnTheReservedPartition(t *testing.T) {
 		// An administrator follows each suggestion until the user can list the table by its index.
 		var suggested []string
 		for range 5 {
-			err = tableclient.View(ctx, ann, 0, func(r txn.Reader) error {
+			err = tableclient.ReadAt(ctx, ann, 0, func(r txn.Reader) error {
 				_, _, err := seats.List(r, tables.Query{Index: "byBuyer"})
 				return err
 			})
@@ -67,7 +67,7 @@ func TestRefusalsSuggestNoGrantOnTheReservedPartition(t *testing.T) {
 		}
 
 		for _, prefix := range []tuple.Tuple{{}, {nil}, {nil, 1}, {nil, 2}, {nil, 3}} {
-			err = tableclient.View(ctx, ann, 0, func(r txn.Reader) (err error) {
+			err = tableclient.ReadAt(ctx, ann, 0, func(r txn.Reader) (err error) {
 				for _, err = range r.Scan("shop", txn.Prefix(tuple.MustPack(prefix...))) {
 				}
 				return err

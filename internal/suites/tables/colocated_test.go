@@ -19,7 +19,7 @@ import (
 
 // createColocated creates a table as a deploy does. The Go program's declaration does not know the layout.
 func createColocated[T any](db *client.DB, of *table.Table[T]) *tables.Table {
-	untyped, s := tables.Of(of).WithView(nil), tables.Of(of).Declared()
+	untyped, s := tables.Of(of).WithMapping(nil), tables.Of(of).Declared()
 	s.Colocated = true
 	check(tableclient.Create(ctx, db, untyped, s))
 	return untyped

@@ -45,7 +45,7 @@ func (r beforeRecords) GetMany(keys ...txn.Key) ([][]byte, error) {
 // shortPage returns the keys of a page, and how many runs that took. between gets the number of the run.
 func shortPage(t *testing.T, db *client.DB, from *tables.Table, q tables.Query, between func(run int)) (keys string, runs int) {
 	t.Helper()
-	require.NoError(t, tableclient.ViewPage(ctx, db, 0, from, q, func(r txn.Reader) error {
+	require.NoError(t, tableclient.ReadPage(ctx, db, 0, from, q, func(r txn.Reader) error {
 		keys, runs = "", runs+1
 		if g, ok := r.(tables.Guessing); ok {
 			r = tables.Guessing{Reader: beforeRecords{g.Reader, func() { between(runs) }}, Check: g.Check}
@@ -138,7 +138,7 @@ func TestT47AnIndexIsDroppedDuringAPage(t *testing.T) {
 		db := locustest.New(t).DB
 		ranks := createRanks(t, db, "ranks", 10)
 		ranks.Forget()
-		err := tableclient.ViewPage(ctx, db, 0, ranks, byRank, func(r txn.Reader) error {
+		err := tableclient.ReadPage(ctx, db, 0, ranks, byRank, func(r txn.Reader) error {
 			_, _, err := ranks.List(afterGet{r, func() { check(ranks.DropIndex(ctx, tableclient.Runner(db), "by-rank")) }}, byRank)
 			return err
 		})

@@ -262,7 +262,7 @@ func dropCommand(env *cli.Env) *cobra.Command {
 	dry := cli.DryRunFlag(c)
 	c.RunE = env.WithoutDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
 		if *dry {
-			return tableclient.View(ctx, db, 0, func(r txn.Reader) error { return previewDrop(env, r, name) })
+			return tableclient.ReadAt(ctx, db, 0, func(r txn.Reader) error { return previewDrop(env, r, name) })
 		}
 		if err := confirm(ctx, env, "would drop "+text(name)+" with all its records"); err != nil {
 			return err

@@ -119,7 +119,7 @@ func getCommand(env *cli.Env) *cobra.Command {
 		}
 		record, err := tableclient.GetAt(ctx, db, at, t, *index, values(args))
 		if len(args) > 1 && errors.Is(err, tables.ErrInvalid) { // the arguments are not one key
-			return tableclient.View(ctx, db, at, func(r txn.Reader) error { return printMany(env.Out, r, t, *index, args) })
+			return tableclient.ReadAt(ctx, db, at, func(r txn.Reader) error { return printMany(env.Out, r, t, *index, args) })
 		} else if err != nil {
 			return err
 		}
@@ -238,7 +238,7 @@ func onSnapshot(env *cli.Env, c *cobra.Command, read func(r txn.Reader, t *table
 		if err != nil {
 			return err
 		}
-		return tableclient.View(ctx, db, at, func(r txn.Reader) error { return read(r, t, args) })
+		return tableclient.ReadAt(ctx, db, at, func(r txn.Reader) error { return read(r, t, args) })
 	}))
 	return c
 }
@@ -280,7 +280,7 @@ func deleteCommand(env *cli.Env) *cobra.Command {
 		case !*all && (len(args) == 0 || changed(scanFlags...)):
 			return cli.Usage(errors.New("give the record's key and no other flags, or add --all"))
 		case cli.IsDryRun(c):
-			return tableclient.View(ctx, db, 0, func(r txn.Reader) error { return previewDelete(env, r, t, query(args), *all) })
+			return tableclient.ReadAt(ctx, db, 0, func(r txn.Reader) error { return previewDelete(env, r, t, query(args), *all) })
 		case *all:
 			return deleteAll(ctx, env, db, t, query(args))
 		}

@@ -1,6 +1,6 @@
-// Package views describes the cluster without the placement driver: its routes, the sizes of its ranges, its hot keys and
+// Package inspect describes the cluster without the placement driver: its routes, the sizes of its ranges, its hot keys and
 // locks and, while there is no driver, its health. The answers come from the node's map, its store and the other nodes.
-package views
+package inspect
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 	"github.com/locuskv/locus/server/internal/ranges/load"
 )
 
-// Service builds the views of one node.
+// Service describes the cluster as one node sees it.
 type Service struct {
 	Ident    raftstore.Ident
 	Self     func() *locuspb.NodeInfo // returns a new description of this node
