@@ -327,8 +327,7 @@ func (f *follower) copy(ctx context.Context, k keyspace, n segmentName, emit fun
 				if err != nil {
 					return advanced, err
 				}
-				// the index drops a record that comes twice
-				rest.Start = position(layout, item.Key)
+				rest.Start = position(layout, item.Key) // the index drops a record that comes twice
 				begun = true
 				advanced = true
 			}

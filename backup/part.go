@@ -151,7 +151,8 @@ func (w *partWriter) flush(ctx context.Context) error {
 		return err
 	}
 	f.Name = fmt.Sprintf("%s/%d-%s-%d", dataFolder, w.part, w.process, len(w.done))
-	w.before, w.records, w.next = w.records, w.before[:0], file{}
+	w.before, w.records = w.records, w.before[:0]
+	w.next = file{}
 	w.writing = make(chan written, 1)
 	go func() {
 		name := w.place.file(f.Name)

@@ -214,7 +214,8 @@ func (racingFunctions) Evaluate(call *locuspb.CallRequest, tx Tx) (*locuspb.Call
 	}
 	x, y := uint64(len(a)), uint64(len(b))
 	if x == 0 {
-		from, to, x, y = to, from, y, x
+		from, to = to, from
+		x, y = y, x
 	}
 	if x+y == 0 {
 		x = accounts

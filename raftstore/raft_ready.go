@@ -618,7 +618,10 @@ func (r *Replica) followers() []ReplicaProgress {
 		})
 	})
 	clear(r.raft.silent)
-	r.raft.silent, r.raft.spare, r.raft.progress, r.raft.unled = heard, r.raft.silent, out, 0
+	r.raft.spare = r.raft.silent
+	r.raft.silent = heard
+	r.raft.progress = out
+	r.raft.unled = 0
 	return out
 }
 

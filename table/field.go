@@ -45,7 +45,10 @@ func resolveField(record reflect.Type, name string) (*field, error) {
 		f.path = append(f.path, path...)
 	}
 	if f.Array = f.typ.Kind() == reflect.Slice && classOf(f.typ) == ""; f.Array {
-		f.typ, f.Missing, pointer, f.opaque = f.typ.Elem(), tables.Zero, false, f.opaque || decodesItself(f.typ)
+		f.opaque = f.opaque || decodesItself(f.typ)
+		f.typ = f.typ.Elem()
+		f.Missing = tables.Zero
+		pointer = false
 	}
 	if f.Type = classOf(f.typ); f.Type == "" {
 		return nil, fmt.Errorf("the field %q has the type %v, which cannot be part of a key; use a string, a number, a bool, "+

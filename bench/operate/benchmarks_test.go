@@ -32,11 +32,10 @@ func TestCost(t *testing.T) {
 		t.Skip("starts processes, and reads /proc")
 	}
 	o := cost.Defaults()
-	// puts to one key in one entry are one write
 	o.Binary = clustertest.Binary(t)
 	o.Parent = t.TempDir()
 	o.Operations = 5000
-	o.Keys = 10_000
+	o.Keys = 10_000 // puts to one key in one entry are one write
 	r, err := cost.Run(t.Context(), o)
 	require.NoError(t, err)
 	require.Len(t, r.Columns, 10)

@@ -50,8 +50,7 @@ func TestPostgres(t *testing.T) {
 	defer pool.Close()
 	target := &postgresTarget{pool, time.Minute}
 	o := load.Defaults()
-	// so few keys that transfers collide
-	o.Keys = 20
+	o.Keys = 20 // so few keys that transfers collide
 	o.Clients = 8
 	o.Duration = 100 * time.Millisecond
 	o.Warmup = 0

@@ -136,8 +136,7 @@ func (m *memLogs) onRotate() {
 	m.rotating.Lock()
 	defer m.rotating.Unlock()
 	m.active++
-	// only a part of the current call can come after the rotation
-	m.filled = m.call
+	m.filled = m.call // only a part of the current call can come after the rotation
 	m.allocated = m.next
 	m.next = 0
 	err := m.tables.claimForFlush(tableBytes(m.full))

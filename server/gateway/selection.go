@@ -52,6 +52,8 @@ func (s *Selection) estimate(span keys.Span, p *locuspb.PlannedRange) {
 	p.Part = p.Part || !s.Span.ContainsSpan(span)
 	if len(s.Keys) > 0 {
 		n := uint64(len(s.KeysIn(span)))
-		p.Records, p.Bytes, p.Part = n, p.Bytes/max(1, p.Records)*n, true
+		p.Bytes = p.Bytes / max(1, p.Records) * n
+		p.Records = n
+		p.Part = true
 	}
 }

@@ -104,14 +104,12 @@ func TestJoinedRecordsAreBounded(t *testing.T) {
 		require.NoError(t, err, "the query does not use the large field")
 		f = newFake(t, 2, records)
 		f.version = version.Queries - 1
-		{
-			_, err := f.query(def)
-			if want == "" {
-				require.NoError(t, err)
-			} else {
-				require.ErrorAs(t, err, &limit)
-				require.Contains(t, limit.What, want)
-			}
+		_, err = f.query(def)
+		if want == "" {
+			require.NoError(t, err)
+		} else {
+			require.ErrorAs(t, err, &limit)
+			require.Contains(t, limit.What, want)
 		}
 	}
 }

@@ -121,7 +121,8 @@ func (j *join) addEqualities(k *compiler, n ast.Node) {
 	own, reads := k.alone(b.Left)
 	other, otherReads := k.alone(b.Right)
 	if reads == j.bit() {
-		own, reads, other, otherReads = other, otherReads, own, reads
+		own, other = other, own
+		reads, otherReads = otherReads, reads
 	}
 	if otherReads != j.bit() || reads == 0 || reads&j.bit() != 0 {
 		j.residual = true

@@ -21,9 +21,8 @@ const ReleaseTime = 100 * time.Millisecond
 // attempt, and all its earlier attempts were certainly refused. Otherwise the range keeps the session's floor, by
 // which it refuses late copies.
 func (c *Core) Release(now Instant) {
-	// nothing but the releases is sent any more
 	c.now = now
-	c.idle = nil
+	c.idle = nil // nothing but the releases is sent any more
 	c.silent = nil
 	for _, r := range c.routes.routes {
 		var all []*session

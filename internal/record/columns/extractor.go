@@ -142,7 +142,9 @@ func (f foldedField) find(object []byte) Value {
 
 // object reads the children of m from the object with which b begins.
 func (e *Extractor) object(m *member, b []byte) {
-	for at, n, wanted := 1, 0, len(m.children); wanted > 0; n++ {
+	at := 1
+	wanted := len(m.children)
+	for n := 0; wanted > 0; n++ {
 		var child *member
 		known := false
 		if n < len(m.labels) {
@@ -249,7 +251,9 @@ func (e *Extractor) take(m *member, b []byte, at int) (end int) {
 
 // array reads the children of m from the array b.
 func (e *Extractor) array(m *member, b []byte) {
-	for at, n, wanted := 1, 0, len(m.elements); wanted > 0; n++ {
+	at := 1
+	wanted := len(m.elements)
+	for n := 0; wanted > 0; n++ {
 		if at = skipSpace(b, at); at == len(b) || b[at] == ']' {
 			return
 		}

@@ -118,7 +118,9 @@ func (q *Queue) Apply(r Request, now hlc.Timestamp) Reply {
 			e.Value = r.Value
 		case Leave, Withdraw:
 			if r.Op == Leave || e.Token == 0 {
-				i, q.Entries, reply.Found = -1, slices.Delete(q.Entries, i, i+1), r.Op == Leave
+				q.Entries = slices.Delete(q.Entries, i, i+1)
+				i = -1
+				reply.Found = r.Op == Leave
 			}
 		}
 	}

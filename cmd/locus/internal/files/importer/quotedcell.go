@@ -17,9 +17,8 @@ func (s *rowScanner) quoted(text []byte, i int) (c cell, after int, lines int64,
 		return plain, i, 0, nil
 	}
 	begin++
-	// stray is the position after the first quote that is text
 	limit := len(text)
-	stray := 0
+	stray := 0 // the position after the first quote that is text
 	escaped := false
 	for at := begin; ; {
 		n := bytes.IndexByte(text[at:limit], '"')

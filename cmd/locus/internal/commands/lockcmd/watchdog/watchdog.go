@@ -76,11 +76,9 @@ func (p *Process) send(o order) { _ = json.NewEncoder(p.pipe).Encode(o) } // the
 // descendants have ended too. Otherwise they are left alone.
 func (p *Process) Wait() (status int, err error) {
 	defer p.pipe.Close()
-	{
-		err := p.watchdog.Wait()
-		if p.watchdog.ProcessState == nil {
-			return 0, err
-		}
+	err = p.watchdog.Wait()
+	if p.watchdog.ProcessState == nil {
+		return 0, err
 	}
 	return shellStatus(p.watchdog.ProcessState.Sys().(syscall.WaitStatus)), nil
 }
