@@ -129,7 +129,8 @@ func (e edit) apply(op *authpb.Operation) error {
 	if !ok {
 		return &api.UserNotFoundError{Name: op.User}
 	}
-	switch u := e.Users[i]; kind := op.Kind.(type) {
+	u := e.Users[i]
+	switch kind := op.Kind.(type) {
 	case *authpb.Operation_RemoveUser:
 		e.Users = slices.Delete(e.Users, i, i+1)
 	case *authpb.Operation_Grant:
