@@ -14,5 +14,5 @@
 // can reach through it only what api may import.
 //
 // Other tests of the repository's structure are here too. They limit the methods of the central types and the test binaries
-// that link a node, and check the comments of aliases.
+// that link a node, check the comments of aliases, and refuse a new importable package that users do not need.
 package importrules
