@@ -30,10 +30,12 @@ func TestRecordedExchanges(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 		t.Setenv(httprecord.Variable, dir)
-		run := exec.CommandContext(t.Context(), "go", "test", "-C", "../../../../internal/suites/httpapi",
-			"-tags", "integration", "-count=1", "-run", "^Test", ".")
-		out, err := run.CombinedOutput()
-		require.NoError(t, err, "%s", out)
+		for pkg, tests := range map[string]string{"internal/suites/httpapi": "^Test", "server": "^TestFrontendPermissions$"} {
+			run := exec.CommandContext(t.Context(), "go", "test", "-C", "../../../../"+pkg,
+				"-tags", "integration", "-count=1", "-run", tests, ".")
+			out, err := run.CombinedOutput()
+			require.NoError(t, err, "%s", out)
+		}
 	}
 	accepted := replay(t, dir)
 	for _, route := range Routes() {
