@@ -18,9 +18,8 @@ soak: ## also the long tests: full sizes, benchmarks and mutations; takes hours,
 race: ## the core packages under the race detector, with the costly invariant checks
 	.ci/race
 
-lint: ## formatting, vet, staticcheck, import rules
+lint: ## formatting, style, import rules, vet, staticcheck
 	.ci/lint
-	go test -count=1 -run '^TestImportRules$$' ./internal/suites/importrules
 
 FUZZTIME ?= 10s
 fuzz: ## each fuzz target for FUZZTIME (10s)

@@ -1,4 +1,4 @@
-//go:build linux && (integration || race)
+//go:build linux && (integration || long)
 
 package engine_test
 
