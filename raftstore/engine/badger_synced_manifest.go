@@ -11,25 +11,28 @@ import (
 	"github.com/locuskv/locus/raftstore/engine/internal/memlog"
 )
 
-// manifestLog is the number of the MANIFEST among the marks. Memtable logs are numbered from 1.
+// manifestLog is the log number in the MANIFEST's mark. Memtable logs are numbered from 1.
 const manifestLog = 0
 
-// manifestState describes the MANIFEST as a log with a mark (rule E10). Badger reads zeros as empty records, takes an
-// incomplete record for a torn write, and then deletes the tables that the lost records named.
+// manifestState describes the MANIFEST like a memtable log, so that it can be compared with a mark of how much was
+// synced (rule E10). Badger does not notice lost records: it reads zeros as empty records, takes an incomplete record
+// for a torn write, and then deletes the tables that the lost records named.
 type manifestState struct {
-	// Seq counts the records that are not empty. Nonce is the start of the first record, which changes when Badger replaces
-	// the file with a shorter one.
+	// In Contents, Seq counts the records that are not empty. Nonce is the start of the first record, which changes
+	// when Badger replaces the file with a shorter one.
 	memlog.Contents
 	zeroed int  // the number of empty records after the first
 	torn   bool // the last record is incomplete
 }
 
-// scanManifest returns a *DamageError if the MANIFEST has a bad record, or fewer records than one of the marks says.
+// scanManifest reads the MANIFEST. It returns a *DamageError if the file has a bad record, or fewer records than its
+// mark says.
 func scanManifest(dir string, marks []memlog.Mark) (s manifestState, err error) {
 	manifest, err := os.ReadFile(filepath.Join(dir, badger.ManifestFilename))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return s, err
 	}
+
 	records, ok := splitRecords(manifest)
 	s.End = manifestHead
 	for i, record := range records {
@@ -37,21 +40,26 @@ func scanManifest(dir string, marks []memlog.Mark) (s manifestState, err error) 
 			copy(s.Nonce[:], record)
 		}
 		s.End += int64(len(record))
-		if len(record) > 8 {
+		if len(record) > 8 { // more than a length and a checksum
 			s.Seq++
 		} else if i > 0 {
 			s.zeroed++
 		}
 	}
 	s.torn = s.End < int64(len(manifest))
-	if !ok || slices.ContainsFunc(marks, func(m memlog.Mark) bool { return m.Log == manifestLog && m.Lost(s.Contents) }) {
+
+	lost := func(m memlog.Mark) bool { return m.Log == manifestLog && m.Lost(s.Contents) }
+	if !ok || slices.ContainsFunc(marks, lost) {
 		return s, manifestDamage(dir)
 	}
 	return s, nil
 }
 
 func manifestDamage(dir string) error {
-	return &DamageError{File: filepath.Join(dir, badger.ManifestFilename), Reason: "a record is missing or does not match its checksum"}
+	return &DamageError{
+		File:   filepath.Join(dir, badger.ManifestFilename),
+		Reason: "a record is missing or does not match its checksum",
+	}
 }
 
 // checkSyncedManifest compares the MANIFEST with its stored mark. It is called before the MANIFEST is repaired.
@@ -75,11 +83,11 @@ func unmarkManifest(dir string) error {
 
 // markManifest syncs the MANIFEST and returns its mark. REQUIRES: s.syncing.
 func (s *syncedLogs) markManifest() (memlog.Mark, error) {
-	now, err := scanManifest(s.dir, s.stored)
-	if err == nil && now.zeroed > s.zeroed {
-		err = manifestDamage(s.dir)
+	state, err := scanManifest(s.dir, s.stored)
+	if err == nil && state.zeroed > s.zeroed {
+		err = manifestDamage(s.dir) // records have turned into zeros since the engine was opened
 	}
-	mark := memlog.Mark{Log: manifestLog, Nonce: now.Nonce, Seq: now.Seq}
+	mark := memlog.Mark{Log: manifestLog, Nonce: state.Nonce, Seq: state.Seq}
 	if err == nil && !slices.Contains(s.stored, mark) {
 		err = fsync(filepath.Join(s.dir, badger.ManifestFilename)) // Badger may not have synced the last record yet
 	}

@@ -27,13 +27,14 @@ func (c Compression) Valid() bool { return c == "" || c == NoCompression || c.En
 // Enabled reports whether c compresses.
 func (c Compression) Enabled() bool { return codecs[c] != options.None }
 
-// StartCompression ends the effect of BadgerOptions.DeferCompression.
+// StartCompression makes new tables use the configured codec, which BadgerOptions.DeferCompression has put off.
 func (b *Badger) StartCompression() { b.tables.pacer.tree.SetCodec(codecs[b.compression]) }
 
 // UncompressedSize returns what Size would be without compression.
 func (b *Badger) UncompressedSize() int64 { return b.Size() + b.CompactionStats().SavedBytes }
 
-// UncompressedSize returns the size of an engine that is comparable with the lengths of its keys and values.
+// UncompressedSize returns an engine's size without compression, which is comparable with the lengths of its keys and
+// values.
 func UncompressedSize(e Engine) int64 {
 	if c, ok := e.(interface{ UncompressedSize() int64 }); ok {
 		return c.UncompressedSize()
@@ -41,8 +42,8 @@ func UncompressedSize(e Engine) int64 {
 	return e.Size()
 }
 
-// Badger creates one zstd encoder and one decoder for the process, at their first use. Both have channels, which under
-// package synctest would belong to the first bubble and crash the next.
+// Badger creates one zstd encoder and one decoder for the process, at their first use. Both have channels. If a test
+// created them inside a synctest bubble, using them in another bubble would crash, so tests create them here.
 func init() {
 	if testing.Testing() {
 		packed, _ := y.ZSTDCompress(nil, []byte{0}, tablefile.ZstdLevel)

@@ -6,8 +6,8 @@ import (
 	"runtime/debug"
 )
 
-// testedReleases are those of go.mod. The engine uses private fields and log messages of these modules, which any other
-// release may change. Writes could then stop without an error.
+// testedReleases has the releases that go.mod requires. The engine uses private fields and log messages of these
+// modules, which any other release may change. Writes could then stop without an error.
 var testedReleases = map[string]string{
 	"github.com/dgraph-io/badger/v4":    "v4.9.6",
 	"github.com/dgraph-io/ristretto/v2": "v2.2.0",

@@ -7,13 +7,15 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// Eraser is an engine that can prove that dropped versions have left its files.
+// Eraser is an engine that can guarantee that dropped versions are gone from its files.
 type Eraser interface {
-	// Erase returns nil when no file has a tombstone at or below seq, or a version that another one at or below seq has
-	// replaced, and a crash cannot bring them back. It calls progress from time to time with the bytes that it has yet to
-	// check. After an error or a restart, another call reads all files again, but rewrites only those that still need it.
+	// Erase removes the dead entries from all files: the tombstones at or below seq, and the versions that another
+	// version at or below seq has replaced. It returns nil once they are gone and a crash cannot bring them back. It
+	// calls progress from time to time with the bytes that it has yet to check. After an error or a restart, another
+	// call reads all files again, but rewrites only those that still have dead entries.
 	//
-	// It returns ErrEraseInterrupted if ctx ends, the engine is closing, or the disk is too full. Other errors are fatal.
+	// It returns ErrEraseInterrupted if ctx ends, the engine is closing, or the disk is too full. Other errors are
+	// fatal.
 	//
 	// REQUIRES: the discard sequence has reached seq, and neither Rewrite nor another Erase is running.
 	Erase(ctx context.Context, seq ids.Seq, progress func(left int64)) error

@@ -12,7 +12,7 @@ import (
 
 const (
 	syncedName = "SYNCED"
-	syncedSize = 20
+	syncedSize = 20 // segment, u64 | offset, u64 | CRC-32C of both, u32; little endian
 )
 
 // syncedFile records how far the log is durable, in a place that damage to the end of the log does not erase (rule E6).
@@ -30,11 +30,12 @@ func openSyncedFile(fsys vfs.FS, dir string) (syncedFile, position, error) {
 	if err != nil {
 		return syncedFile{}, position{}, err
 	}
+
 	var b [syncedSize]byte
-	var p position
 	if _, err := file.ReadAt(b[:], 0); err != nil && !errors.Is(err, io.EOF) {
-		return syncedFile{}, p, errors.Join(err, file.Close())
+		return syncedFile{}, position{}, errors.Join(err, file.Close())
 	}
+	var p position
 	if le.Uint32(b[16:]) == crc32.Checksum(b[:16], castagnoli) {
 		p = position{segment: le.Uint64(b[:]), offset: int64(le.Uint64(b[8:]))}
 	}

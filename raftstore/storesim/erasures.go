@@ -9,13 +9,15 @@ import (
 )
 
 // erase orders erasures during the faults, so that the other checks cover their log entries and truncations (rule C20).
-// Half of the barriers precede the workload, whose results would otherwise delay the truncations by an hour.
+// Half of the barriers lie before the workload. An erasure with a later barrier waits an hour for the workload's
+// results to expire before it truncates any log.
 func (r *run) erase() {
 	w := r.c.W
 	barrier := hlc.FromTime(epoch.Add(w.Now()))
 	if w.Chance(0.5) {
 		barrier = hlc.FromTime(epoch.Add(w.Between(0, time.Second)))
 	}
+
 	for _, n := range r.c.Nodes {
 		if n.Up() {
 			n.eraser.Order(barrier)

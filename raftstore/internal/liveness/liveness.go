@@ -13,14 +13,15 @@ import (
 )
 
 // Rule D13: A store with many peers probes them in turn, and its silence counts only once an answer is overdue.
-// From version.Regions on, a store with more than five peers sends no separate liveness messages (rule D8). It sends five
-// clock probes a second, each to the next peer. Its probes and answers say that it does so, and serve as its liveness
-// messages. So each store is also probed about five times a second, whatever the size of the cluster.
+// From version.Regions on, a store with more than five peers sends no separate liveness messages (rule D8). It sends
+// five clock probes a second, each to the next peer. Its probes and answers announce that it probes in turn, and serve
+// as its liveness messages. So each store is also probed about five times a second, whatever the size of the cluster.
 //
-// If such a probe stays unanswered, its sender reports that to all its peers, and they probe the store themselves. At most
-// once a round they also probe all others, because the stores of a region fail together. A follower that refuses a request
-// probes its leader's store. A store believes only its own probes, and allows for the last round trip, so the reports of a
-// store with a cut or slow link wake nothing. A wrong judgment only starts or delays an election.
+// If such a probe stays unanswered, its sender reports the silent store to all its peers, which then probe that store
+// themselves. At most once a round they also probe all their other peers, because the stores of a region fail together.
+// A follower that refuses a request probes its leader's store. A store judges a peer only by its own probes, and allows
+// as much time for an answer as the last one took. So the reports of a store with a cut or slow link wake no range. A
+// wrong judgment only starts or delays an election.
 //
 // Without it: the messages of an idle cluster grow with the square of its nodes.
 //
@@ -32,11 +33,13 @@ type Options struct {
 	Interval time.Duration
 	// Turn is the time between two probes of a store that probes in turn.
 	Turn time.Duration
-	// Seed decides the order of the turns. It must differ between stores, so that they do not all probe the same peer at once.
+	// Seed decides the order of the turns. It must differ between stores, so that they do not all probe the same peer
+	// at once.
 	Seed uint64
 }
 
-// maxRoundTrip bounds the time that is allowed for an answer. Answers that a partition has held up are arbitrarily late.
+// maxRoundTrip bounds the time that is allowed for an answer. The last round trip alone is no bound, because a network
+// partition can delay an answer for any length of time.
 const maxRoundTrip = 2 * time.Second
 
 // Tracker is one store's knowledge of the others. It is safe for concurrent use, and its lock is a leaf.
@@ -46,28 +49,35 @@ type Tracker struct {
 	mu        sync.Mutex
 	stores    map[ids.StoreID]*store
 	peers     []ids.StoreID // the stores that share a range with this one, in the order of their turns
-	next      int           // index in peers
+	next      int           // index in peers of the store that had the last turn
 	rotating  bool          // this store probes in turn
 	nextSweep time.Duration // the earliest time at which a report makes this store probe all peers
 }
 
+// store is what a Tracker knows of another store.
 type store struct {
 	heard time.Duration // time of the last message of any kind
-	// incarnation identifies the process that sent the last liveness message. alive is until when that is known to have led.
+	// incarnation identifies the process that sent the last liveness message.
 	incarnation uint64
-	alive       time.Duration
-	// leads is true from a liveness message until a probe or an answer that is not one.
+	// alive is the time until which that process is known to have led its ranges.
+	alive time.Duration
+	// leads is set by a liveness message, and cleared by a probe or an answer that is not a liveness message.
 	leads bool
 	// promise bounds the time between the messages of a store that probes in turn. It is 0 for other stores.
 	promise time.Duration
 
-	asked, roundTrip time.Duration // of the last probe, and of the last answer
-	due              time.Duration // when the answer to the first probe after heard is expected; 0: there was no probe
-	wanted           bool          // the next tick probes the store
-	mustReport       bool          // the unanswered probe was a turn, and no store has reported this one since
+	asked     time.Duration // time of the last probe to the store
+	roundTrip time.Duration // how long the last answer took, at most maxRoundTrip
+	// due is when the answer to the first probe since heard is expected. It is 0 if there was no such probe.
+	due time.Duration
+	// wanted makes the next tick probe the store.
+	wanted bool
+	// mustReport says that the store is to be reported to the peers if its answer is overdue. The store's turn sets it.
+	// A message from the store clears it, and so does a report of the store by any store.
+	mustReport bool
 }
 
-// New returns a tracker that has heard no store.
+// New returns a tracker that has not heard from any store.
 func New(o Options) *Tracker { return &Tracker{o: o, stores: map[ids.StoreID]*store{}} }
 
 func (t *Tracker) storeLocked(id ids.StoreID) *store {
@@ -77,8 +87,8 @@ func (t *Tracker) storeLocked(id ids.StoreID) *store {
 	return t.stores[id]
 }
 
-// SetPeers sets the stores to probe, and whether to probe them in turn. The next tick probes those that have yet to
-// learn of the turns.
+// SetPeers sets the stores to probe, and whether to probe them in turn. If so, the next tick probes each peer that
+// does not know yet that this store probes in turn.
 func (t *Tracker) SetPeers(peers []ids.StoreID, rotating bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,8 +98,11 @@ func (t *Tracker) SetPeers(peers []ids.StoreID, rotating bool) {
 			s.wanted = true
 		}
 	}
+
 	rank := func(id ids.StoreID) uint64 { return rand.NewPCG(t.o.Seed, uint64(id)).Uint64() }
-	t.peers = slices.SortedFunc(slices.Values(peers), func(a, b ids.StoreID) int { return cmp.Compare(rank(a), rank(b)) })
+	t.peers = slices.SortedFunc(slices.Values(peers), func(a, b ids.StoreID) int {
+		return cmp.Compare(rank(a), rank(b))
+	})
 	t.rotating = rotating
 }
 
@@ -104,24 +117,32 @@ func (t *Tracker) Promise() time.Duration {
 	return 2 * t.roundLocked()
 }
 
+// roundLocked returns the time in which each peer has one turn.
 func (t *Tracker) roundLocked() time.Duration { return time.Duration(len(t.peers)) * t.o.Turn }
 
-// Tick returns the peers to probe, and the stores to report to them. turn says that Options.Turn has passed.
+// Tick returns the peers to probe, and the unheard stores that the probes report. turn says that Options.Turn has
+// passed.
 func (t *Tracker) Tick(now time.Duration, turn bool) (probe []ids.StoreID, unheard []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if turn && t.rotating {
 		t.takeTurnLocked()
 	}
+
 	for _, id := range t.peers {
-		if s := t.stores[id]; s.mustReport && s.due != 0 && now >= s.due+t.o.Interval/2 {
+		s := t.stores[id]
+		overdue := s.due != 0 && now >= s.due+t.o.Interval/2
+		if s.mustReport && overdue {
 			s.mustReport = false
 			unheard = append(unheard, uint64(id))
 		}
 	}
+
+	// If either side probes in turn, an unanswered probe is repeated every interval. A report goes to all peers.
 	for _, id := range t.peers {
 		s := t.stores[id]
-		repeat := (t.rotating || s.promise > 0) && s.due != 0 && now >= s.asked+t.o.Interval
+		inTurn := t.rotating || s.promise > 0
+		repeat := inTurn && s.due != 0 && now >= s.asked+t.o.Interval
 		if s.wanted || repeat || len(unheard) > 0 {
 			probe = append(probe, id)
 		}
@@ -183,7 +204,8 @@ func (t *Tracker) Promised(id ids.StoreID, promise time.Duration, leads bool) {
 	s.leads = leads
 }
 
-// Reported handles another store's report that a store does not answer.
+// Reported handles another store's report that a store does not answer. The next tick probes that store, and at
+// most once a round all other peers too.
 func (t *Tracker) Reported(id ids.StoreID, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -191,6 +213,7 @@ func (t *Tracker) Reported(id ids.StoreID, now time.Duration) {
 	if sweep {
 		t.nextSweep = now + t.roundLocked()
 	}
+
 	for _, peer := range t.peers {
 		s := t.stores[peer]
 		if sweep || peer == id {
@@ -200,7 +223,8 @@ func (t *Tracker) Reported(id ids.StoreID, now time.Duration) {
 	}
 }
 
-// Doubt makes the next tick probe a store whose silence would not count otherwise.
+// Doubt makes the next tick probe a store that probes in turn, unless it owes an answer already. Without a probe, its
+// silence would not count until its promise has run out.
 func (t *Tracker) Doubt(id ids.StoreID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -209,8 +233,9 @@ func (t *Tracker) Doubt(id ids.StoreID) {
 	}
 }
 
-// presentUntil returns the time from which the silence of a store counts, which may be in the future. An overdue answer
-// counts like an overdue liveness message, whose predecessor came one interval earlier.
+// presentUntil returns the time from which the silence of a store counts, which may be in the future. That is when its
+// promise runs out, or earlier if it owes an answer. An answer is treated like a liveness message that is due at the
+// same time, so the silence counts from one interval before that.
 func (t *Tracker) presentUntil(s *store) time.Duration {
 	if s.due == 0 {
 		return s.heard + s.promise
@@ -218,7 +243,7 @@ func (t *Tracker) presentUntil(s *store) time.Duration {
 	return max(s.heard, min(s.heard+s.promise, s.due-t.o.Interval))
 }
 
-// leadsUntil is presentUntil for liveness messages.
+// leadsUntil returns the time until which a store counts as sending liveness messages.
 func (t *Tracker) leadsUntil(s *store) time.Duration {
 	if s.leads && s.promise > 0 {
 		return t.presentUntil(s)

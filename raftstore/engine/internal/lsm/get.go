@@ -11,10 +11,12 @@ import (
 	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
-// Get returns the newest entry of a key at or below a version, without its Key. Its Version is 0 if there is none, and its
-// Value belongs to the caller. An error reports damage in the table with the id damaged, which Badger's Get would skip.
+// Get returns the newest entry of a key at or below a version. The entry's Key is not set, its Version is 0 if there is
+// no such entry, and its Value belongs to the caller. An error means that a table is damaged, and damaged is its id.
+// Badger's own Get would skip that table.
 //
-// It visits the sources in the order that NewCursor explains.
+// Like NewCursor, it visits the memtables first and then the levels from the top down, so that it cannot miss an entry
+// that is moving down.
 func (t *Tree) Get(key []byte, version uint64) (newest tablefile.Entry, damaged uint64, err error) {
 	versioned := y.KeyWithTs(key, version)
 	for _, list := range t.memTables.retain(make([]*skl.Skiplist, 0, 8)) {
@@ -23,6 +25,8 @@ func (t *Tree) Get(key []byte, version uint64) (newest tablefile.Entry, damaged 
 		}
 		list.DecrRef()
 	}
+
+	// Collect the tables that may have a newer version of the key.
 	span := CursorOptions{Start: key, End: append(key[:len(key):len(key)], 0), Since: newest.Version}
 	tables := make([]*table.Table, 0, 32)
 	for i, l := range t.levels {
@@ -38,7 +42,7 @@ func (t *Tree) Get(key []byte, version uint64) (newest tablefile.Entry, damaged 
 			continue
 		}
 		maybe, err := t.mayContain(tb, hash)
-		if maybe {
+		if maybe { // it is false after an error
 			c.Reset(t.mapped(tb))
 			if c.SeekGE(versioned) && c.Version > newest.Version && bytes.Equal(c.Key, key) {
 				newest = tablefile.Entry{Value: c.KeepValue(), Version: c.Version, Meta: c.Meta}
@@ -52,11 +56,14 @@ func (t *Tree) Get(key []byte, version uint64) (newest tablefile.Entry, damaged 
 	return newest, 0, nil
 }
 
-// mayContain asks a table's Bloom filter. REQUIRES: a reference to the table.
+// mayContain asks a table's Bloom filter, which it caches until the table is garbage collected.
+//
+// REQUIRES: a reference to the table.
 func (t *Tree) mayContain(tb *table.Table, hash uint32) (bool, error) {
 	if known, ok := t.filters.Load(tb.ID()); ok {
 		return known.(*tablefile.Filter).MayContain(hash)
 	}
+
 	filter, err := tablefile.NewFilter(t.mapped(tb))
 	if err != nil {
 		return false, err

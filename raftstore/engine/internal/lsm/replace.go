@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// catalog points to what one of Badger's compactions updates, apart from the levels.
+// catalog points to the private state of Badger that a compaction updates, apart from the levels.
 type catalog struct {
 	nextID *atomic.Uint64
 
@@ -31,19 +31,24 @@ type catalog struct {
 	left, right *[]byte         // its bounds
 }
 
+// findCatalog finds the catalog's fields in a badger.DB by reflection.
 func findCatalog(db reflect.Value) catalog {
 	controller := db.FieldByName("lc").Elem()
 	m := db.FieldByName("manifest").Elem()
 	c := catalog{
 		nextID:    field[atomic.Uint64](controller, "nextFileID"),
-		appending: field[sync.Mutex](m, "appendLock"), file: field[*os.File](m, "fp"), manifest: field[badger.Manifest](m, "manifest"),
+		appending: field[sync.Mutex](m, "appendLock"),
+		file:      field[*os.File](m, "fp"),
+		manifest:  field[badger.Manifest](m, "manifest"),
 	}
+
 	for _, l := range controller.FieldByName("cstatus").FieldByName("levels").Seq2() {
 		f := l.Elem().FieldByName("ranges")
 		c.ranges = append(c.ranges, reflect.NewAt(f.Type(), f.Addr().UnsafePointer()).Elem())
 	}
 	c.reserved = reflect.New(c.ranges[0].Type().Elem()).Elem()
-	c.left, c.right = field[[]byte](c.reserved, "left"), field[[]byte](c.reserved, "right")
+	c.left = field[[]byte](c.reserved, "left")
+	c.right = field[[]byte](c.reserved, "right")
 	return c
 }
 
@@ -55,9 +60,10 @@ func (t *Tree) Has(id uint64) bool {
 	return ok
 }
 
-// Reserve returns the first table of a sorted level that has keys beyond the table after, or nil at the end of the level. It
-// keeps new compactions away from that table until the next Reserve or Release. If a running compaction has the table, free is
-// false, and the caller asks again. Only one level may have a reservation at a time.
+// Reserve returns the next table of a sorted level: the first that has a key above all keys of after, or the level's
+// first table if after is nil. It returns nil at the end of the level. It keeps new compactions away from that table
+// until the next Reserve or Release. If a running compaction uses the table, free is false, and the caller has to ask
+// again. Only one level may have a reservation at a time.
 func (t *Tree) Reserve(level int, after *table.Table) (tb *table.Table, free bool) {
 	l := t.levels[level]
 	c := &t.catalog
@@ -66,6 +72,7 @@ func (t *Tree) Reserve(level int, after *table.Table) (tb *table.Table, free boo
 	t.compactingMu.Lock()
 	defer t.compactingMu.Unlock()
 	c.release(level)
+
 	tables := *l.tables
 	at := sort.Search(len(tables), func(i int) bool {
 		return after == nil || y.CompareKeys(tables[i].Biggest(), y.KeyWithTs(y.ParseKey(after.Biggest()), 0)) > 0
@@ -74,7 +81,9 @@ func (t *Tree) Reserve(level int, after *table.Table) (tb *table.Table, free boo
 		return nil, true
 	}
 	tb = tables[at]
-	// A compaction removes all ranges that equal its own. This one differs from them, because its bounds have real versions.
+
+	// Register the table's key range as if a compaction were using it. A compaction that ends removes all ranges that
+	// equal its own, but never this one: its bounds have real versions, and those of a compaction's range do not.
 	*c.left = tb.Smallest()
 	*c.right = tb.Biggest()
 	c.ranges[level].Set(reflect.Append(c.ranges[level], c.reserved))
@@ -89,6 +98,7 @@ func (t *Tree) Release(level int) {
 	t.catalog.release(level)
 }
 
+// release removes the reserved range from a level's ranges. REQUIRES: Tree.compactingMu.
 func (c *catalog) release(level int) {
 	others := reflect.Zero(c.ranges[level].Type())
 	for _, r := range c.ranges[level].Seq2() {
@@ -99,27 +109,36 @@ func (c *catalog) release(level int) {
 	c.ranges[level].Set(others)
 }
 
-// NewBuilder returns a builder for the replacement of a table. It never takes a weaker codec, which could fill the disk.
+// NewBuilder returns a builder for the replacement of a table. It never uses a weaker codec than the old table's,
+// because the larger copies could fill the disk.
 func (t *Tree) NewBuilder(old *table.Table) *table.Builder {
 	o := t.db.Opts()
 	o.Compression = max(o.Compression, old.CompressionType())
 	return table.NewTableBuilder(table.Options{
-		TableSize: uint64(o.BaseTableSize), BlockSize: o.BlockSize, BloomFalsePositive: o.BloomFalsePositive, AllocPool: t.buffers,
-		ChkMode: o.ChecksumVerificationMode, Compression: o.Compression, ZSTDCompressionLevel: o.ZSTDCompressionLevel, BlockCache: t.cache,
+		TableSize:            uint64(o.BaseTableSize),
+		BlockSize:            o.BlockSize,
+		BloomFalsePositive:   o.BloomFalsePositive,
+		AllocPool:            t.buffers,
+		ChkMode:              o.ChecksumVerificationMode,
+		Compression:          o.Compression,
+		ZSTDCompressionLevel: o.ZSTDCompressionLevel,
+		BlockCache:           t.cache,
 	})
 }
 
 // NewID returns an unused id for a table.
 func (t *Tree) NewID() uint64 { return t.catalog.nextID.Add(1) - 1 }
 
-// Replace puts durable tables in the place of the reserved one, and takes over their references. They must be in order, and
-// within its span. Its file is deleted when its last reader is done.
+// Replace puts durable tables in the place of the reserved table old, and takes over their references. They must be in
+// key order, and within the span of old. The file of old is deleted when its last reader is done.
 //
-// Crash: one record of the MANIFEST has the whole change, and the next open deletes the files that the MANIFEST does not name.
+// Crash: one record of the MANIFEST has the whole change, and the next open deletes the files that the MANIFEST does
+// not name.
 func (t *Tree) Replace(level int, old *table.Table, with []*table.Table) error {
 	if err := t.catalog.record(level, old, with); err != nil {
 		return err
 	}
+
 	l := t.levels[level]
 	l.Lock()
 	at := slices.Index(*l.tables, old)
@@ -136,6 +155,7 @@ func (t *Tree) Replace(level int, old *table.Table, with []*table.Table) error {
 func (c *catalog) record(level int, old *table.Table, with []*table.Table) error {
 	c.appending.Lock()
 	defer c.appending.Unlock()
+
 	var changes []*pb.ManifestChange
 	m := c.manifest
 	for _, tb := range with {
@@ -150,6 +170,8 @@ func (c *catalog) record(level int, old *table.Table, with []*table.Table) error
 	delete(m.Tables, old.ID())
 	delete(m.Levels[level].Tables, old.ID())
 	m.Deletions++
+
+	// A record is the length and the checksum of its body, followed by the body.
 	body, err := proto.Marshal(&pb.ManifestChangeSet{Changes: changes})
 	if err != nil {
 		return err

@@ -12,7 +12,8 @@ import (
 	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
-// Sieve tells which entries of a reserved table are dead: replaced versions, and tombstones that hide nothing in a lower level.
+// Sieve tells which entries of a reserved table are dead: replaced versions, and tombstones that hide nothing in a
+// lower level. The caller sets the first group of fields, and All sets the second.
 type Sieve struct {
 	Tree    *Tree
 	Level   int
@@ -28,10 +29,14 @@ type Sieve struct {
 
 // All yields each entry, and whether it is dead. The results count only if Err is nil afterwards.
 //
-// NB: a compaction may already have dropped the version that replaced an entry, in favour of one above s.Version. So any
-// version up to the discard sequence counts as a replacement, and that sequence is read after the tables are collected.
+// NB: a compaction may already have dropped the version that replaced an entry, in favour of one above s.Version. So
+// any version up to the discard sequence counts as a replacement, and that sequence is read after the tables are
+// collected.
 func (s *Sieve) All(yield func(e *tablefile.Entry, dead bool) bool) {
-	span := CursorOptions{Start: y.ParseKey(s.Table.Smallest()), End: slices.Concat(y.ParseKey(s.Table.Biggest()), []byte{0})}
+	span := CursorOptions{
+		Start: y.ParseKey(s.Table.Smallest()),
+		End:   slices.Concat(y.ParseKey(s.Table.Biggest()), []byte{0}),
+	}
 	t := s.Tree
 	above := t.newCursor(span, nil, 0, s.Level)
 	own := t.newCursor(span, nil, s.Level, s.Level+1)
@@ -44,19 +49,29 @@ func (s *Sieve) All(yield func(e *tablefile.Entry, dead bool) bool) {
 			c.Close()
 		}()
 	}
+
 	discard := s.Discard()
-	var replaced []byte // the last key that had a version at or below discard
+	var replaced []byte // the last key that had a version at or below discard, which replaces its older versions
 	for n := 0; own.Entry != nil; n++ {
 		if n%1024 == 0 {
 			t.ReadAhead(own.Key, time.Now())
 		}
-		// An equal version is no replacement: a compaction adds its outputs before it removes its inputs.
-		dead := own.Version <= s.Version && (bytes.Equal(own.Key, replaced) || above.advance(own.Key, discard) > own.Version ||
-			own.Meta&MetaDeleted != 0 && below.advance(own.Key, own.Version-1) == 0)
-		s.KeptTombstone = s.KeptTombstone || !dead && own.Version <= s.Version && own.Meta&MetaDeleted != 0
+
+		dead := false
+		if own.Version <= s.Version {
+			// The entry is dead if this table or a level above has a newer version. An equal version does not count:
+			// it is the same entry, because a compaction adds its outputs before it removes its inputs.
+			dead = bytes.Equal(own.Key, replaced) || above.advance(own.Key, discard) > own.Version
+			if !dead && own.Meta&MetaDeleted != 0 {
+				// A tombstone is also dead if no level below has an older version for it to hide.
+				dead = below.advance(own.Key, own.Version-1) == 0
+				s.KeptTombstone = s.KeptTombstone || !dead
+			}
+		}
 		if own.Version <= discard {
 			replaced = append(replaced[:0], own.Key...)
 		}
+
 		if !yield(own.Entry, dead) {
 			return
 		}
@@ -64,9 +79,11 @@ func (s *Sieve) All(yield func(e *tablefile.Entry, dead bool) bool) {
 	}
 }
 
-// advance returns the newest version of a key at or below version, or 0. REQUIRES: the keys of successive calls ascend.
+// advance moves the cursor forward to a key, and returns the key's newest version at or below version, or 0.
+//
+// REQUIRES: the keys of successive calls ascend.
 func (c *Cursor) advance(key []byte, version uint64) uint64 {
-	const seekSteps = 32 // about what a seek costs
+	const seekSteps = 32 // a seek costs about as much as this many calls of Next
 	for n := 0; c.Entry != nil; n++ {
 		switch order := bytes.Compare(c.Key, key); {
 		case order > 0:

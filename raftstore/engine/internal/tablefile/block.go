@@ -40,6 +40,7 @@ func unpack(buffer *[]byte, stored []byte) (content []byte, ok bool) {
 		block, err = s2.Decode(block, stored)
 	}
 	*buffer = block
+
 	content, checksum, ok := cutChecksum(block)
 	return content, err == nil && ok && len(content) > lengthBytes && matches(content, checksum)
 }
@@ -53,17 +54,23 @@ func (t Mapped) VerifyBlock(block int) error {
 	return c.Err
 }
 
-// DenseBytes estimates, from a sample, the uncompressed size of the blocks that zstd shrinks more than ratio times. It stops
-// at damage.
+// DenseBytes estimates, from a sample, the uncompressed size of the blocks that zstd shrinks more than ratio times. It
+// stops at damage.
 func (t Mapped) DenseBytes(ratio int) (dense int64) {
 	const step = 16
 	var c Cursor
 	defer c.Close()
 	defer c.checkIndex()
 	c.Reset(t)
+
 	var packed []byte
-	for block := 0; block < t.Index.OffsetsLength() && c.load(block); block += step {
-		if packed, _ = y.ZSTDCompress(packed, *c.buffer, ZstdLevel); len(*c.buffer) > ratio*len(packed) {
+	for block := 0; block < t.Index.OffsetsLength(); block += step {
+		if !c.load(block) {
+			break
+		}
+		packed, _ = y.ZSTDCompress(packed, *c.buffer, ZstdLevel)
+		if len(*c.buffer) > ratio*len(packed) {
+			// The sample also stands for the blocks up to the next one.
 			dense += int64(min(step, t.Index.OffsetsLength()-block) * len(*c.buffer))
 		}
 	}

@@ -24,6 +24,7 @@ func offsetIn(whole, part []byte) int { return cap(whole) - cap(part) }
 // VerifyIndex returns a *DamageError unless the index is intact at this moment.
 func (t Mapped) VerifyIndex() error { return t.verify(t.Index.Table().Bytes) }
 
+// verify checks the index, or a copy of it, against the checksum at the end of the file.
 func (t Mapped) verify(index []byte) error {
 	if _, checksum, ok := cutChecksum(t.File); !ok || !matches(index, checksum) {
 		return &DamageError{int64(t.indexStart()), "the index does not match its checksum"}
@@ -33,7 +34,7 @@ func (t Mapped) verify(index []byte) error {
 
 // Filter is the Bloom filter of a mapped table. The file has only one checksum for the whole index, and copies of all
 // filters would take a gigabyte for a billion entries. So the bits stay in the mapping, and the heap has a checksum for
-// each chunk of them, which takes a 64th of that.
+// each chunk of them, which takes a 64th of the space.
 type Filter struct {
 	bits   []byte
 	offset int // of bits in the file
@@ -49,13 +50,20 @@ func NewFilter(t Mapped) (*Filter, error) {
 	if err := t.verify(index); err != nil {
 		return nil, err
 	}
+
 	verified := fb.GetRootAsTableIndex(index, 0).BloomFilterBytes() // the bits, and then the number of probes
 	n := len(verified) - 1
 	if n <= 0 {
 		return &Filter{}, nil
 	}
+
 	offset := t.indexStart() + offsetIn(index, verified)
-	f := &Filter{bits: t.File[offset:][:n], offset: offset, probes: verified[n], sums: make([]uint32, 0, n/filterChunkBytes+1)}
+	f := &Filter{
+		bits:   t.File[offset:][:n],
+		offset: offset,
+		probes: verified[n],
+		sums:   make([]uint32, 0, n/filterChunkBytes+1),
+	}
 	for chunk := range slices.Chunk(verified[:n], filterChunkBytes) {
 		f.sums = append(f.sums, crc32.Checksum(chunk, y.CastagnoliCrcTable))
 	}
@@ -67,16 +75,19 @@ func NewFilter(t Mapped) (*Filter, error) {
 func (f *Filter) MayContain(hash uint32) (bool, error) {
 	step := bits.RotateLeft32(hash, 15)
 	for i := range uint32(f.probes) {
-		if bit := (hash + i*step) % uint32(8*len(f.bits)); f.bits[bit/8]>>(bit%8)&1 == 0 {
+		bit := (hash + i*step) % uint32(8*len(f.bits))
+		if f.bits[bit/8]>>(bit%8)&1 == 0 {
 			return false, f.verify(int(bit / 8 / filterChunkBytes))
 		}
 	}
 	return true, nil
 }
 
+// verify checks one chunk of the mapped bits against its checksum on the heap.
 func (f *Filter) verify(chunk int) error {
 	start := chunk * filterChunkBytes
-	if crc32.Checksum(f.bits[start:min(start+filterChunkBytes, len(f.bits))], y.CastagnoliCrcTable) != f.sums[chunk] {
+	end := min(start+filterChunkBytes, len(f.bits))
+	if crc32.Checksum(f.bits[start:end], y.CastagnoliCrcTable) != f.sums[chunk] {
 		return &DamageError{int64(f.offset + start), "the Bloom filter does not match its checksum"}
 	}
 	return nil
