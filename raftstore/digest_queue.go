@@ -54,7 +54,7 @@ func (s *Store) addDigest(d *digesting) {
 	s.exec.Go(QueueRead, func() { s.openDigest(d) })
 }
 
-// openDigest fixes the view of a request and queues its first step, or lets it wait for the next tick.
+// openDigest fixes the read point of a request and queues its first step, or lets it wait for the next tick.
 func (s *Store) openDigest(d *digesting) {
 	if s.stopped() {
 		s.finishDigest(d, errStopping)

@@ -119,7 +119,7 @@ type digesting struct {
 	deadline time.Duration // of the wait for the timestamp, on the monotonic clock
 	canceled atomic.Bool
 
-	v     *readView   // nil until the timestamp is closed here
+	v     *readPoint  // nil until the timestamp is closed here
 	spans []keys.Span // engine spans that are not read yet, in order
 	resp  *locuspb.DigestRangeResponse
 	sum   xxhash.Digest
@@ -139,7 +139,7 @@ func (d *digesting) open() (bool, error) {
 	}
 	err := r.readable(s, d.req.BoundsEpoch)
 	if err == nil {
-		d.v, err = r.viewLocked(s, keys.Span{}, 0, ts)
+		d.v, err = r.readPointLocked(s, keys.Span{}, 0, ts)
 	}
 	return err == nil, err
 }
@@ -269,7 +269,7 @@ func listedRecord(position, value []byte) *locuspb.DigestRecord {
 	return rec
 }
 
-// finish releases the view and answers the request.
+// finish releases the read point and answers the request.
 func (d *digesting) finish(err error) {
 	if d.v != nil {
 		d.v.release()

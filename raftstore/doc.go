@@ -59,7 +59,7 @@
 // The leaseholder's sequencer evaluates commands one at a time and proposes their effects in log entries. Its overlay
 // holds the writes that have been proposed but not yet applied, so that later commands can read them.
 //
-// An evaluation has one view (rule A4), and a descriptor change runs alone (rule A2). Because an entry may depend on
+// An evaluation reads one state (rule A4), and a descriptor change runs alone (rule A2). Because an entry may depend on
 // proposals that are lost, replicas accept it only on the state that it was evaluated on (rule A1, apply.go), and a
 // response waits for the writes that it has observed (rule A3). Rules A2 to A4 are in eval_sequencer.go. An entry has a
 // bounded size (rule A6, options.go) and one version of each key (rule A5, eval_postpone.go). Optimistic calls (rule
@@ -73,16 +73,16 @@
 // C5, raft_ready.go). A leaseholder also closes timestamps in memory, below a ceiling that its successors respect (rules
 // C11 and C12, read_ceiling.go). A store's clock starts above its log (rule C3, store_recover.go), and the store leads only while
 // others confirm that clock (rule C4, store_clocks.go), so the clocks of leaseholders give a fresh timestamp (rule C2,
-// store_requests.go). The log decides when a record has expired (rule C7, eval_view.go), and sweeps delete it (rule
+// store_requests.go). The log decides when a record has expired (rule C7, eval_reader.go), and sweeps delete it (rule
 // C10, gc_expiry.go). Package internal/retention says how long old versions stay readable (rules C6, C8 and C9).
 //
 // # Reads and leases
 //
-// A read uses a view of the engine at one apply sequence. A linearizable read (rule I6, read.go) first makes sure that
-// its replica still leads: by a ReadIndex round (read_index.go), or by the lease that such a round has granted, during
-// which the followers elect nobody else (rules I8 and D3, read_lease.go). It takes its view only after that wait, and
-// not while a split is in flight (rules D1 and D2, read.go). An idle range lets its lease expire before it quiesces
-// (rule D8, raft_quiesce.go), and a stalled store gives its leases away (rule E11, store_flow.go).
+// A read uses a read point: the range at one apply sequence. A linearizable read (rule I6, read.go) first makes sure
+// that its replica still leads: by a ReadIndex round (read_index.go), or by the lease that such a round has granted,
+// during which the followers elect nobody else (rules I8 and D3, read_lease.go). It takes its read point only after
+// that wait, and not while a split is in flight (rules D1 and D2, read.go). An idle range lets its lease expire before
+// it quiesces (rule D8, raft_quiesce.go), and a stalled store gives its leases away (rule E11, store_flow.go).
 //
 // The applier updates three caches before a write becomes visible: rowcache (rule D4), scancache (rules D5, D7 and K1
 // to K7) and gapcache (rule D6).

@@ -30,10 +30,10 @@ import (
 // at least this stale need no coordination, and commands never wait for them.
 const closeLag = time.Second
 
-// batch is one evaluation: it evaluates some commands on one view, and their writes become one entry.
+// batch is one evaluation: it evaluates some commands on one state, and their writes become one entry.
 type batch struct {
 	q       *sequencer
-	view    *view
+	reader  *evalReader
 	desc    *topology.Descriptor
 	entry   *entry.Batch
 	answers []answer
@@ -309,13 +309,13 @@ func (b *batch) add(writes []entry.DataWrite) {
 			b.at[key] = len(b.entry.Data)
 			b.entry.Data, b.sealed = append(b.entry.Data, w), append(b.sealed, false)
 		}
-		b.view.overlay.Put(key, w, b.entry.Timestamp(&w), b.entry.Base)
+		b.reader.overlay.Put(key, w, b.entry.Timestamp(&w), b.entry.Base)
 		b.bytes += w.Size()
 	}
 }
 
-// run evaluates a command on the view, and returns its response and its writes. It adds only key records and the writes of
-// messages to the batch, and nothing if it fails.
+// run evaluates a command on the batch's state, and returns its response and its writes. It adds only key records and
+// the writes of messages to the batch, and nothing if it fails.
 func (b *batch) run(c *command) (*locuspb.Response, []entry.DataWrite, error) {
 	switch op := c.req.Op.(type) {
 	case *locuspb.Request_Write:
@@ -420,7 +420,7 @@ func (b *batch) condition(c *locuspb.Condition) (record, error) {
 	if !b.desc.Span.Contains(c.Key) {
 		return record{}, api.ErrNotOneGroup
 	}
-	rec, found, err := b.view.get(c.Key)
+	rec, found, err := b.reader.get(c.Key)
 	if err != nil {
 		return rec, b.fail(err)
 	}
@@ -454,7 +454,7 @@ func (b *batch) deleteSpan(w *locuspb.WriteRequest, resp *locuspb.Response) (*lo
 	}
 	var writes []entry.DataWrite
 	more, size := false, 0
-	err := b.view.scan(span, func(r record) bool {
+	err := b.reader.scan(span, func(r record) bool {
 		if len(writes) == limit || size > b.q.r.store.opts.MaxEntryBytes {
 			more = true
 			return false

@@ -25,13 +25,13 @@ type jobEval struct {
 func (b *batch) jobs() jobEval {
 	j, opts := jobBatch{b}, &b.q.r.store.opts
 	return jobEval{b: b, Eval: jobeval.Eval{
-		Reader: jobReader{b.view}, Locks: j, Entry: j, Range: j, Span: b.desc.Span, TS: b.entry.TS,
+		Reader: jobReader{b.reader}, Locks: j, Entry: j, Range: j, Span: b.desc.Span, TS: b.entry.TS,
 		MaxEntryBytes: opts.MaxEntryBytes, MaxCommandBytes: opts.MaxCommandBytes, Windows: opts.Windows,
 	}}
 }
 
 // logged returns the range's last timestamp before this entry.
-func (e jobEval) logged() hlc.Timestamp { return e.b.view.logged }
+func (e jobEval) logged() hlc.Timestamp { return e.b.reader.logged }
 
 // forceEntry makes the batch propose an entry even if it writes nothing, which puts its timestamp in the log.
 func (e jobEval) forceEntry() { e.b.closing = true }
@@ -48,7 +48,7 @@ func (e jobEval) forceEntry() { e.b.closing = true }
 //
 // Tests: TestR8ATaskThatIsStartedTwiceRunsOnce, TestR8AnOldStepDoesNothing, TestR8JoinedProgressHasANewRevision.
 func (e jobEval) dueNow(d *dueRecord) *keyrecord.Record {
-	rec, err := d.load(e.b.view, e.Span)
+	rec, err := d.load(e.b.reader, e.Span)
 	e.Fail(err)
 	return rec
 }
@@ -98,7 +98,7 @@ func (r *Replica) submitJob(act func(jobEval) error, done func(error)) {
 }
 
 // jobReader implements jobeval.Reader.
-type jobReader struct{ v *view }
+type jobReader struct{ v *evalReader }
 
 func (r jobReader) Scan(span keys.Span, f func(jobeval.Record) bool) error {
 	return r.v.scan(span, func(rec record) bool { return f(jobeval.Record(rec)) })

@@ -62,7 +62,7 @@ func (b *batch) appendExtra(writes []entry.DataWrite, w *locuspb.WriteRequest, r
 			continue
 		}
 		if tell || w.ExtraIfAbsent {
-			was, err := b.view.writtenAt(m.Key)
+			was, err := b.reader.writtenAt(m.Key)
 			if err != nil {
 				return nil, b.fail(err)
 			}

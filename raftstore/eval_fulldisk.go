@@ -108,7 +108,7 @@ func (b *batch) addEffect(effect *fulldisk.Effect, writes []entry.DataWrite) err
 
 // sizeOf returns the size of a key's record, as that of the write that would create it; 0 if there is none.
 func (b *batch) sizeOf(key []byte) (int, error) {
-	r, found, err := b.view.get(key)
+	r, found, err := b.reader.get(key)
 	if err != nil || !found {
 		return 0, b.fail(err)
 	}

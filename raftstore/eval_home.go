@@ -147,7 +147,7 @@ func (h *Home) Get(key []byte) (value []byte, expires hlc.Timestamp, err error) 
 	if h.enter(h.Span().Contains(key)) != nil || h.stop(h.batch.mayGet(key)) != nil {
 		return nil, 0, h.stopped
 	}
-	r, found, err := h.batch.view.get(key)
+	r, found, err := h.batch.reader.get(key)
 	if !found {
 		r = record{}
 	} else if r.Value == nil {
@@ -161,7 +161,9 @@ func (h *Home) Scan(span keys.Span, reverse bool, f func(key, value []byte) bool
 	if h.enter(h.Span().ContainsSpan(span)) != nil || h.stop(h.batch.mayScan(span)) != nil {
 		return h.stopped
 	}
-	return h.stop(h.batch.fail(h.batch.view.scanOrdered(span, reverse, func(r record) bool { return f(r.Key, r.Value) })))
+	return h.stop(h.batch.fail(h.batch.reader.scanOrdered(span, reverse, func(r record) bool {
+		return f(r.Key, r.Value)
+	})))
 }
 
 // Claim stops the run if it would have to wait before it writes a key.

@@ -76,7 +76,7 @@ func (q *sequencer) dueStep() *command {
 }
 
 // evaluateStep evaluates a step of a job as a batch of its own.
-func (q *sequencer) evaluateStep(c *command, v *view, desc *topology.Descriptor) {
+func (q *sequencer) evaluateStep(c *command, v *evalReader, desc *topology.Descriptor) {
 	began := q.timer.Elapsed()
 	q.evaluate([]*command{c}, v, desc)
 	now := q.timer.Elapsed()

@@ -58,7 +58,7 @@ func (b *batch) addRecord(w entry.RecordWrite) {
 		b.recordsAt[k] = len(b.entry.Records)
 		b.entry.Records = append(b.entry.Records, w)
 	}
-	b.view.overlay.PutRecord(k, w.Value, b.entry.Base)
+	b.reader.overlay.PutRecord(k, w.Value, b.entry.Base)
 	b.bytes += w.Size()
 }
 
@@ -80,7 +80,7 @@ func (b *batch) cutRecords(at []byte) error {
 	size := 0
 	var cutErr error
 	for _, kind := range []keyrecord.Kind{keyrecord.Lock, keyrecord.Progress} {
-		err := b.view.records(kind, left, func(r *keyrecord.Record) bool {
+		err := b.reader.records(kind, left, func(r *keyrecord.Record) bool {
 			if !r.Crosses(at) {
 				return true
 			}
@@ -101,7 +101,7 @@ func (b *batch) cutRecords(at []byte) error {
 		}
 	}
 	if size > maxCutBytes {
-		b.view.overlay.Drop(b.entry, b.entry.Base)
+		b.reader.overlay.Drop(b.entry, b.entry.Base)
 		b.entry.Records, b.recordsAt = nil, nil // nothing is proposed: the overlay held nothing else (rule A2)
 		return &api.RetryError{Reason: fmt.Sprintf("the records of jobs that cross the split key take more than %d bytes", maxCutBytes)}
 	}
@@ -116,7 +116,7 @@ func (b *batch) dropRecords(span keys.Span, limit int) (more bool, err error) {
 			continue
 		}
 		var found []*keyrecord.Record
-		err := b.view.records(kind, span, func(r *keyrecord.Record) bool {
+		err := b.reader.records(kind, span, func(r *keyrecord.Record) bool {
 			if more = limit <= 0 || b.full(); !more {
 				found, limit = append(found, r), limit-1
 			}

@@ -59,7 +59,7 @@ func (c *testCluster) shownRecords(id ids.RangeID) string {
 	var out []string
 	c.act(id, func(b *batch) (*locuspb.Response, error) {
 		for _, kind := range keyrecord.Kinds {
-			err := b.view.records(kind, b.desc.Span, func(r *keyrecord.Record) bool {
+			err := b.reader.records(kind, b.desc.Span, func(r *keyrecord.Record) bool {
 				s := fmt.Sprintf("%c %s/%s r%d", r.Kind, r.Key[4:], r.ID, r.Revision)
 				for _, p := range r.Pieces {
 					f, err := keyrecord.DecodeFrontier(p.Data)
@@ -174,11 +174,11 @@ func TestKeyRecordsInTheOverlay(t *testing.T) {
 	n.exec.hold(true, QueueApply)
 	var seen []string
 	list := func(b *batch) (*locuspb.Response, error) {
-		err := b.view.records(keyrecord.Task, b.desc.Span, func(r *keyrecord.Record) bool {
+		err := b.reader.records(keyrecord.Task, b.desc.Span, func(r *keyrecord.Record) bool {
 			seen = append(seen, string(r.Key[4:])+string(r.ID))
 			return true
 		})
-		if r, _ := b.view.record(keyrecord.Task, key("b"), []byte("1")); r != nil {
+		if r, _ := b.reader.record(keyrecord.Task, key("b"), []byte("1")); r != nil {
 			t.Error("a deleted record is still found")
 		}
 		return &locuspb.Response{}, err

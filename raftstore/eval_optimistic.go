@@ -55,7 +55,8 @@ type attempt struct {
 	spans []spanRead
 	// expiry is the earliest expiry of all records that were read; 0 if none of them expires.
 	expiry hlc.Timestamp
-	// expiredByClock: a record counted as expired although the snapshot's last entry does not show that yet (see view).
+	// expiredByClock: a record counted as expired although the snapshot's last entry does not show that yet (see
+	// evalReader).
 	expiredByClock bool
 	writes         []optimisticWrite
 	sent           []*locuspb.Message
@@ -122,7 +123,7 @@ func (s *Store) attempt(r *Replica, req *locuspb.Request) (*attempt, int, error)
 	if !st.leaseholder {
 		return nil, 0, r.notLeaseholder()
 	}
-	v, err := r.acquireView(req.BoundsEpoch, 0)
+	v, err := r.acquireReadPoint(req.BoundsEpoch, 0)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -135,7 +136,7 @@ func (s *Store) attempt(r *Replica, req *locuspb.Request) (*attempt, int, error)
 	tx := &snapshotTx{
 		checkedTx: checkedTx{r: r, desc: v.desc, session: req.Session, limit: s.opts.MaxCommandBytes},
 		attempt:   a, now: now,
-		view: &view{store: s, seq: v.seq, rows: v.rows, overlay: &overlay.Overlay{}, at: now, logged: v.at},
+		reader: &evalReader{store: s, seq: v.seq, rows: v.rows, overlay: &overlay.Overlay{}, at: now, logged: v.at},
 	}
 	a.resp, a.err = s.opts.Evaluator.Evaluate(req.GetCall(), tx)
 	tx.closed = true
@@ -145,7 +146,7 @@ func (s *Store) attempt(r *Replica, req *locuspb.Request) (*attempt, int, error)
 	if tx.over != nil {
 		return nil, 0, tx.over
 	}
-	a.expiredByClock, a.sent = tx.view.expiredByClock, tx.sent
+	a.expiredByClock, a.sent = tx.reader.expiredByClock, tx.sent
 	return a, 256 + len(req.GetCall().GetArgument()) + tx.bytes + tx.reads*readWeight, nil
 }
 
@@ -153,7 +154,7 @@ func (s *Store) attempt(r *Replica, req *locuspb.Request) (*attempt, int, error)
 type snapshotTx struct {
 	checkedTx
 	attempt *attempt
-	view    *view // the snapshot, with the call's own writes on top
+	reader  *evalReader // the snapshot, with the call's own writes on top
 	now     hlc.Timestamp
 	reads   int
 	// over is set when the call has read too much. The call then fails, whatever the function makes of that error.
@@ -167,8 +168,8 @@ func (t *snapshotTx) Get(key []byte) ([]byte, bool, error) {
 	if err := t.check(key); err != nil {
 		return nil, false, err
 	}
-	_, own := t.view.overlay.Get(string(key))
-	rec, found, err := t.view.get(key)
+	_, own := t.reader.overlay.Get(string(key))
+	rec, found, err := t.reader.get(key)
 	if err != nil {
 		t.failed = err
 		return nil, false, err
@@ -202,7 +203,7 @@ func (t *snapshotTx) Scan(span keys.Span, strip int, f func(batch []byte) bool) 
 	if err := t.countRead(0); err != nil { // an empty scan costs something too
 		return err
 	}
-	last, err := t.view.scanPacked(span, strip, f)
+	last, err := t.reader.scanPacked(span, strip, f)
 	if err != nil {
 		t.failed = err
 		return err
@@ -211,7 +212,7 @@ func (t *snapshotTx) Scan(span keys.Span, strip int, f func(batch []byte) bool) 
 	if last != nil {
 		read.End = keys.Next(last)
 	}
-	base := *t.view
+	base := *t.reader
 	base.overlay = &overlay.Overlay{}
 	d := newDigest()
 	err = base.scan(read, func(r record) bool {
@@ -239,7 +240,7 @@ func (t *snapshotTx) add(w optimisticWrite) error {
 		return err
 	}
 	t.attempt.writes = append(t.attempt.writes, w)
-	t.view.overlay.Put(string(w.Key), w.DataWrite, t.now, 0)
+	t.reader.overlay.Put(string(w.Key), w.DataWrite, t.now, 0)
 	return nil
 }
 
@@ -297,19 +298,20 @@ func (b *batch) validate(a *attempt) (bool, error) {
 	if a.expiry != 0 && a.expiry <= b.entry.TS {
 		return false, nil
 	}
-	b.view.expiredByClock = b.view.expiredByClock || a.expiredByClock
+	b.reader.expiredByClock = b.reader.expiredByClock || a.expiredByClock
 	if a.count == b.entry.Base && len(b.entry.Data) == 0 {
 		return true, nil // nothing was accepted or proposed since the snapshot
 	}
 	for key, ts := range a.keys {
-		rec, _, err := b.view.get([]byte(key))
+		rec, _, err := b.reader.get([]byte(key))
 		if err != nil || rec.TS != ts {
 			return false, err
 		}
 	}
 	for _, m := range a.spans {
 		d := newDigest()
-		if err := b.view.scan(m.span, func(r record) bool { d.add(r); return true }); err != nil || d.sum() != m.digest {
+		add := func(r record) bool { d.add(r); return true }
+		if err := b.reader.scan(m.span, add); err != nil || d.sum() != m.digest {
 			return false, err
 		}
 	}
@@ -355,7 +357,7 @@ func (t *evalTx) Rewrite(key, value []byte) error {
 // if that record is unchanged.
 func (t *snapshotTx) Rewrite(key, value []byte) error {
 	w := optimisticWrite{DataWrite: entry.DataWrite{Key: bytes.Clone(key), Value: bytes.Clone(value)}}
-	if _, own := t.view.overlay.Get(string(key)); own {
+	if _, own := t.reader.overlay.Get(string(key)); own {
 		for _, before := range slices.Backward(t.attempt.writes) {
 			if bytes.Equal(before.Key, key) {
 				w.Expires = before.Expires
@@ -369,7 +371,7 @@ func (t *snapshotTx) Rewrite(key, value []byte) error {
 	if _, _, err := t.Get(key); err != nil {
 		return err
 	}
-	rec, _, err := t.view.get(key)
+	rec, _, err := t.reader.get(key)
 	if err != nil {
 		t.failed = err
 		return err

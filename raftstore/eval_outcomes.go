@@ -61,9 +61,9 @@ func timeLeft(k *locuspb.Idempotency, now hlc.Timestamp) time.Duration {
 // answerKeyed answers a command whose idempotency key has an outcome or has expired, and reports whether the command is finished.
 func (b *batch) answerKeyed(c *command) bool {
 	k := c.req.Idempotency
-	rec, err := b.view.record(keyrecord.Outcome, message.RoutingKey(c.req), k.Id)
+	rec, err := b.reader.record(keyrecord.Outcome, message.RoutingKey(c.req), k.Id)
 	if rec == nil && err == nil && k.UnboundId != nil {
-		rec, err = b.view.record(keyrecord.Outcome, message.RoutingKey(c.req), k.UnboundId)
+		rec, err = b.reader.record(keyrecord.Outcome, message.RoutingKey(c.req), k.UnboundId)
 	}
 	if b.fail(err) != nil {
 		return true

@@ -34,13 +34,13 @@ func (b *batch) countReplaced(key []byte) {
 	if !b.entry.Exact {
 		return
 	}
-	if w, ok := b.view.overlay.Get(string(key)); ok {
+	if w, ok := b.reader.overlay.Get(string(key)); ok {
 		b.noteReplaced(key, w.Value, !w.Delete, nil)
 		return
 	}
-	rows := b.view.rows
+	rows := b.reader.rows
 	rows.fill = false // the record is about to be replaced
-	value, found, err := b.view.store.get(key, b.view.seq, rows)
+	value, found, err := b.reader.store.get(key, b.reader.seq, rows)
 	b.noteReplaced(key, value.Data, found, err)
 }
 
@@ -49,11 +49,11 @@ func (b *batch) countReplacedRecord(key []byte) {
 	if !b.entry.Exact {
 		return
 	}
-	if w, ok := b.view.overlay.GetRecord(string(key)); ok {
+	if w, ok := b.reader.overlay.GetRecord(string(key)); ok {
 		b.noteReplaced(key, w.Value, w.Value != nil, nil)
 		return
 	}
-	value, _, found, err := b.view.store.engine.Get(storefmt.RecordKey(key), b.view.seq)
+	value, _, found, err := b.reader.store.engine.Get(storefmt.RecordKey(key), b.reader.seq)
 	b.noteReplaced(key, value, found, err)
 }
 

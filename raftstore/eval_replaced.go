@@ -33,7 +33,7 @@ import (
 func (b *batch) replaced(mutations []*locuspb.Mutation) (hlc.Timestamp, error) {
 	var newest hlc.Timestamp
 	for _, m := range mutations {
-		ts, err := b.view.writtenAt(m.Key)
+		ts, err := b.reader.writtenAt(m.Key)
 		if err != nil {
 			return 0, b.fail(err)
 		}

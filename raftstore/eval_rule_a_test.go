@@ -295,7 +295,7 @@ func TestA3MismatchIsAnsweredWithItsEntry(t *testing.T) {
 }
 
 // Rule A4: an entry is applied and published in the middle of an evaluation, between two of its reads.
-func TestA4EvaluationKeepsItsView(t *testing.T) {
+func TestA4EvaluationKeepsItsState(t *testing.T) {
 	c := newTestCluster(t, 1)
 	n := c.node(1)
 	n.exec.hold(true, QueueApply)

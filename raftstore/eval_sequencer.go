@@ -32,7 +32,7 @@ type command struct {
 	closeNow bool
 	// change makes the command a descriptor change, which goes alone (rule A2).
 	change *descriptorChange
-	// act makes it a command of the store's own: it reads the batch's view and writes into the batch.
+	// act makes it a command of the store's own: it uses the batch's reader and writes into the batch.
 	act func(*batch) (*locuspb.Response, error)
 	// share makes it a step of a job, which gets one in so many parts of the range's time (eval_jobqueue.go).
 	share int
@@ -174,7 +174,7 @@ type sequencer struct {
 	closed   hlc.Timestamp
 	// lastData is a timestamp above which no entry has written data.
 	lastData hlc.Timestamp
-	frozen   bool // for a merge, as of the view of this step
+	frozen   bool // for a merge, in the state that this step reads
 	overlay  *overlay.Overlay
 	sessions *session.Table
 	// locks has the range's locks, with those that are proposed. bounds is the epoch at which it was loaded.
@@ -294,7 +294,7 @@ func (q *sequencer) step() {
 		return
 	}
 	if cmds[0].change != nil {
-		// The change was taken because nothing is in flight. That may not have been so yet when the view was fixed, so
+		// The change was taken because nothing is in flight. That may not have been so yet when the state was fixed, so
 		// the descriptor is read again (rule A2).
 		desc = q.r.snapshot().desc
 	}
@@ -304,18 +304,18 @@ func (q *sequencer) step() {
 	}
 }
 
-// begin fixes the view of an evaluation in one critical section: role, bounds and visible sequence. It acquires a hold
-// on the sequence, which the caller must release.
+// begin fixes the state that an evaluation reads in one critical section: role, bounds and visible sequence. It
+// acquires a hold on the sequence, which the caller must release.
 //
-// Rule A4: An evaluation sees one consistent view.
+// Rule A4: An evaluation sees one consistent state.
 // An evaluation fixes its timestamp first, and uses the same engine sequence and overlay from start to finish. A write
 // leaves the overlay only between evaluations, and only once it is visible in the engine.
 //
 // Without it: an entry is applied during an evaluation and leaves the overlay. The evaluation reads the engine at an
 // earlier sequence, so it finds the write in neither place.
 //
-// Tests: TestA4EvaluationKeepsItsView, TestA4OverlayOutlivesApply.
-func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
+// Tests: TestA4EvaluationKeepsItsState, TestA4OverlayOutlivesApply.
+func (q *sequencer) begin() (*evalReader, *topology.Descriptor, bool) {
 	r := q.r
 	published := ids.Seq(r.store.published.Load())
 	r.mu.RLock()
@@ -349,7 +349,9 @@ func (q *sequencer) begin() (*view, *topology.Descriptor, bool) {
 	q.frozen = s.applied.Merge.Frozen()
 	// In an idle range the discard sequence may have passed the visible sequence. It must not pass the sequence that is
 	// being read.
-	return &view{store: r.store, seq: r.store.holds.Acquire(s.visible), rows: s.rowsAt(published), overlay: q.overlay}, s.desc, true
+	return &evalReader{
+		store: r.store, seq: r.store.holds.Acquire(s.visible), rows: s.rowsAt(published), overlay: q.overlay,
+	}, s.desc, true
 }
 
 // take removes the commands of the next batch from the queue: a descriptor change alone, other commands until the batch
@@ -458,7 +460,7 @@ func (q *sequencer) putBack(cmds []*command) {
 // timestamp has no sequence to use.
 //
 // Tests: TestC1ANewLeaderBeginsAboveTheLog; assertions in sequencer.propose and applier.effects stop the store.
-func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor) {
+func (q *sequencer) evaluate(cmds []*command, v *evalReader, desc *topology.Descriptor) {
 	s := q.r.store
 	if q.sessions == nil {
 		t, err := s.loadSessions(q.r.id, v.seq)
@@ -471,7 +473,7 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 	ts := q.beginEvaluation()
 	defer q.endEvaluation()
 	v.at, v.logged = ts, q.lastTS
-	b := &batch{q: q, view: v, desc: desc, pending: q.sessions.Pending(), entry: &entry.Batch{
+	b := &batch{q: q, reader: v, desc: desc, pending: q.sessions.Pending(), entry: &entry.Batch{
 		Kind: entry.KindBatch, Term: q.term, Base: q.base, Bounds: desc.Epoch.Bounds, TS: ts,
 		Closed: max(q.closed, ts.Add(-closeLag)),
 	}}

@@ -23,9 +23,9 @@ type evalTx struct {
 	checkedTx
 	batch  *batch
 	writes []entry.DataWrite
-	// isolated: the batch's view has a copy of the overlay, with all of writes.
+	// isolated: the batch's reader has a copy of the overlay, with all of writes.
 	isolated bool
-	// known is a record of the view that was read before the call; its key is nil if there is none.
+	// known is a record of the batch's state that was read before the call; its key is nil if there is none.
 	known record
 	// locked: the call has met a lock.
 	locked bool
@@ -37,8 +37,8 @@ func (b *batch) newTx(by *locuspb.Session) *evalTx {
 
 // evaluate runs a function, and leaves the batch as it was.
 func (b *batch) evaluate(call *locuspb.CallRequest, tx *evalTx) (*locuspb.CallResponse, error) {
-	shared := b.view.overlay
-	defer func() { b.view.overlay = shared }()
+	shared := b.reader.overlay
+	defer func() { b.reader.overlay = shared }()
 	result, err := b.q.r.store.opts.Evaluator.Evaluate(call, tx)
 	tx.closed = true
 	if tx.failed != nil {
@@ -62,15 +62,15 @@ func (t *evalTx) unless(err error) error {
 	return nil
 }
 
-// isolate gives the view an overlay that has the call's writes.
+// isolate gives the reader an overlay that has the call's writes.
 func (t *evalTx) isolate() {
 	if t.isolated {
 		return
 	}
 	b := t.batch
-	b.view.overlay, t.isolated = b.view.overlay.Clone(), true
+	b.reader.overlay, t.isolated = b.reader.overlay.Clone(), true
 	for _, w := range t.writes {
-		b.view.overlay.Put(string(w.Key), w, b.entry.TS, b.entry.Base)
+		b.reader.overlay.Put(string(w.Key), w, b.entry.TS, b.entry.Base)
 	}
 }
 
@@ -85,7 +85,7 @@ func (t *evalTx) get(key []byte) (record, bool, error) {
 	if !t.isolated {
 		for _, w := range slices.Backward(t.writes) {
 			if bytes.Equal(w.Key, key) {
-				rec, found := t.batch.view.pending(overlay.Write{DataWrite: w, At: t.batch.entry.TS})
+				rec, found := t.batch.reader.pending(overlay.Write{DataWrite: w, At: t.batch.entry.TS})
 				return rec, found, nil
 			}
 		}
@@ -94,7 +94,7 @@ func (t *evalTx) get(key []byte) (record, bool, error) {
 			return rec, true, nil
 		}
 	}
-	rec, found, err := t.batch.view.get(key)
+	rec, found, err := t.batch.reader.get(key)
 	if err != nil {
 		t.failed = err
 	}
@@ -114,7 +114,7 @@ func (t *evalTx) Scan(span keys.Span, strip int, f func(batch []byte) bool) erro
 		return err
 	}
 	t.isolate()
-	_, err := t.batch.view.scanPacked(span, strip, f)
+	_, err := t.batch.reader.scanPacked(span, strip, f)
 	if err != nil {
 		t.failed = err
 	}
@@ -141,7 +141,7 @@ func (t *evalTx) add(w entry.DataWrite) error {
 	}
 	t.writes = append(t.writes, w)
 	if t.isolated {
-		t.batch.view.overlay.Put(string(w.Key), w, t.batch.entry.TS, t.batch.entry.Base)
+		t.batch.reader.overlay.Put(string(w.Key), w, t.batch.entry.TS, t.batch.entry.Base)
 	}
 	return nil
 }

@@ -23,9 +23,9 @@ func (y yielding) Yield() {
 }
 
 // Rule A2: a descriptor change is built from the descriptor that the change before it made. *Breaks:* an evaluation
-// fixes its view; then the entry of a change is published, and nothing is in flight any more; the evaluation takes a
-// second change, asked for at the same epoch, and builds it from the descriptor of its view. It is committed, and Raft
-// panics on every replica that applies it: "config is already joint".
+// fixes its state; then the entry of a change is published, and nothing is in flight any more; the evaluation takes a
+// second change, asked for at the same epoch, and builds it from the descriptor of that state. It is committed, and
+// Raft panics on every replica that applies it: "config is already joint".
 func TestA2AChangeIsBuiltFromTheNewestDescriptor(t *testing.T) {
 	var between func()
 	c := newTestCluster(t, 3, func(o *Options) { o.Executor = yielding{o.Executor.(*stepper), &between} })
@@ -52,7 +52,7 @@ func TestA2AChangeIsBuiltFromTheNewestDescriptor(t *testing.T) {
 	if published() {
 		t.Fatal("the first change is applied already")
 	}
-	between = func() { // the evaluation of the second change has fixed its view
+	between = func() { // the evaluation of the second change has fixed its state
 		for q := lead.applier.queue.(*stepQueue); !published() && q.step(); {
 		}
 	}

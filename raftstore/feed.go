@@ -177,12 +177,14 @@ func (f feedRange) WithState(span keys.Span, bounds uint64, use func(feed.State)
 }
 
 func (f feedRange) Complete(s feed.State, span keys.Span, seq ids.Seq, at hlc.Timestamp) ([]*locks.Lock, iter.Seq2[keys.Span, ids.Seq], error) {
-	v := &readView{r: f.r, seq: seq, at: at, locks: s.Locks, visible: s.Visible, locksSince: s.LocksSince}
+	v := &readPoint{r: f.r, seq: seq, at: at, locks: s.Locks, visible: s.Visible, locksSince: s.LocksSince}
 	held, err := v.complete(span)
 	if len(v.late) == 0 {
 		return held, nil, err
 	}
 	return held, func(yield func(keys.Span, ids.Seq) bool) {
-		v.pieces(storefmt.DataSpan(span), false)(func(piece keys.Span, of *readView) bool { return yield(piece, of.seq) })
+		v.pieces(storefmt.DataSpan(span), false)(func(piece keys.Span, of *readPoint) bool {
+			return yield(piece, of.seq)
+		})
 	}, err
 }

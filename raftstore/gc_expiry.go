@@ -181,13 +181,13 @@ func (t *sweepTask) submit(f func(*batch), next func()) {
 	})
 }
 
-// read calls f with a view of the range. If either fails, it ends the task and returns false.
-func (t *sweepTask) read(f func(*readView) error) bool {
+// read calls f with a read point of the range. If either fails, it ends the task and returns false.
+func (t *sweepTask) read(f func(*readPoint) error) bool {
 	if t.s.stopped() || t.r.seq.expiring.Load() != t.index {
 		t.end(false)
 		return false
 	}
-	v, err := t.r.acquireView(t.bounds, 0)
+	v, err := t.r.acquireReadPoint(t.bounds, 0)
 	if err == nil {
 		err = t.r.store.failRead(f(v))
 		v.release()
@@ -215,7 +215,7 @@ func (c *candidates) full(o *Options) bool {
 // deleteListed deletes the first listed keys that have expired.
 func (t *sweepTask) deleteListed() {
 	var c candidates
-	ok := t.read(func(v *readView) error {
+	ok := t.read(func(v *readPoint) error {
 		for _, key := range t.index.Expired(t.s.clock.Wall(), sweepKeys, func(key []byte) bool { return isLocked(v.locks, key) }) {
 			value, _, _, err := t.s.engine.Get(storefmt.DataKey(key), v.seq)
 			c.read += len(value)
@@ -240,7 +240,7 @@ func (t *sweepTask) scanStep() {
 	var c candidates
 	timer := t.s.timer()
 	began := timer.Elapsed()
-	if !t.read(func(v *readView) error { return t.scan(v, &c) }) {
+	if !t.read(func(v *readPoint) error { return t.scan(v, &c) }) {
 		return
 	}
 	now := timer.Elapsed()
@@ -258,7 +258,7 @@ func (t *sweepTask) scanStep() {
 	}
 }
 
-func (t *sweepTask) scan(v *readView, c *candidates) error {
+func (t *sweepTask) scan(v *readPoint, c *candidates) error {
 	it := t.s.engine.NewIterator(engine.IterOptions{Span: t.rest, Seq: v.seq, Tombstones: true})
 	defer it.Close()
 	now := t.s.clock.Wall()
@@ -297,7 +297,7 @@ func (b *batch) sweep(candidates [][]byte) (deleted uint64) {
 	invariant.Check(len(b.answers) == 0 && len(b.entry.Data) == 0, "range %s: a sweep shares its entry (C10)", b.q.r.id)
 	index := b.q.expiring.Load()
 	for _, key := range candidates {
-		size, expires, err := b.view.stored(key)
+		size, expires, err := b.reader.stored(key)
 		if err != nil {
 			b.failed = err
 			return 0

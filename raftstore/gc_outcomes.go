@@ -86,7 +86,7 @@ func (t *outcomeScanner) read() (expired []dueRecord, _ error) {
 	if s.stopped() {
 		return nil, errStopped
 	}
-	v, err := t.r.acquireView(t.bounds, 0)
+	v, err := t.r.acquireReadPoint(t.bounds, 0)
 	if err != nil {
 		return nil, err
 	}

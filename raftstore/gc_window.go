@@ -27,7 +27,7 @@ import (
 type window struct {
 	option atomic.Int64 // a time.Duration; 0: the cluster has none
 
-	// The ticker's last view of Store.Window and of Store.affordedWindow.
+	// The ticker's last readings of Store.Window and of Store.affordedWindow.
 	wanted, afforded time.Duration
 	yields           bool // the ticker has seen a position of a backup that has to give way
 }

@@ -65,12 +65,12 @@ func (s *Store) countDead(ranges []*Replica, done func()) {
 	s.exec.Go(QueueRead, func() {
 		r := ranges[0]
 		r.dead.counting.Store(true)
-		r.dead.stale.Store(false) // before the view, so that a later entry sets it again
+		r.dead.stale.Store(false) // before the read point, so that a later entry sets it again
 		next := func() {
 			r.dead.counting.Store(false)
 			s.countDead(ranges[1:], done)
 		}
-		v, err := r.acquireView(r.snapshot().desc.Epoch.Bounds, 0)
+		v, err := r.acquireReadPoint(r.snapshot().desc.Epoch.Bounds, 0)
 		if err != nil { // the range is just being split, for example
 			r.dead.stale.Store(true)
 			next()
@@ -81,7 +81,7 @@ func (s *Store) countDead(ranges []*Replica, done func()) {
 }
 
 // countDeadFrom adds the dead tasks from a key on to those before it, and continues in another step.
-func (r *Replica) countDeadFrom(v *readView, from []byte, dead uint64, done func()) {
+func (r *Replica) countDeadFrom(v *readPoint, from []byte, dead uint64, done func()) {
 	s := r.store
 	if s.stopped() {
 		v.release()
@@ -90,7 +90,7 @@ func (r *Replica) countDeadFrom(v *readView, from []byte, dead uint64, done func
 	}
 	var last, next []byte
 	read := 0
-	at := s.storedView(v.seq)
+	at := s.storedReader(v.seq)
 	err := at.records(keyrecord.Task, keys.Span{Start: from, End: v.desc.Span.End}, func(rec *keyrecord.Record) bool {
 		if read >= recordsPerScan && string(rec.Key) != string(last) {
 			next = rec.Key

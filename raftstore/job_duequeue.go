@@ -283,7 +283,7 @@ func (a *dueQueue) read() {
 	leads := a.mu.leads
 	a.mu.Unlock()
 	a.r.store.exec.Go(QueueRead, func() {
-		v, err := a.r.acquireView(a.r.snapshot().desc.Epoch.Bounds, 0)
+		v, err := a.r.acquireReadPoint(a.r.snapshot().desc.Epoch.Bounds, 0)
 		if err != nil { // the range is just being split, for example: the next tick tries again
 			a.readEnded(leads, true)
 			return
@@ -293,7 +293,7 @@ func (a *dueQueue) read() {
 }
 
 // readOn reads the next records, of one kind after another, and continues in another step.
-func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
+func (a *dueQueue) readOn(v *readPoint, leads uint64, kind int, from []byte) {
 	s := a.r.store
 	for ; kind < len(keyrecord.Kinds) && s.handlers[keyrecord.Kinds[kind]] == nil; kind++ {
 		from = v.desc.Span.Start
@@ -306,7 +306,7 @@ func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
 	var found []dueRecord
 	var next []byte
 	stored := int64(0)
-	at := s.storedView(v.seq)
+	at := s.storedReader(v.seq)
 	err := at.records(keyrecord.Kinds[kind], keys.Span{Start: from, End: v.desc.Span.End}, func(r *keyrecord.Record) bool {
 		if r.Kind == keyrecord.Outcome { // the first one's expiry starts a scan even if the lease keeps moving
 			found = append(found, outcomeScan(min(r.Due, s.clock.Wall().Add(outcomeScanEvery))))
@@ -483,12 +483,12 @@ func (s *Store) tickDueQueues() {
 // returns nil: either the record has changed, or the range cannot be read and the handler is retried after pause. A
 // change after this read is detected by dueNow.
 func (r *Replica) loadDue(d *dueRecord, pause time.Duration, done func(hlc.Timestamp)) (*keyrecord.Record, *topology.Descriptor) {
-	v, err := r.acquireView(r.snapshot().desc.Epoch.Bounds, 0)
+	v, err := r.acquireReadPoint(r.snapshot().desc.Epoch.Bounds, 0)
 	if err != nil { // the range is being split, for example
 		done(r.store.clock.Now().Add(pause))
 		return nil, nil
 	}
-	rec, err := d.load(r.store.storedView(v.seq), v.desc.Span)
+	rec, err := d.load(r.store.storedReader(v.seq), v.desc.Span)
 	v.release()
 	if err != nil {
 		r.store.fatal(err)
@@ -500,7 +500,7 @@ func (r *Replica) loadDue(d *dueRecord, pause time.Duration, done func(hlc.Times
 }
 
 // load returns the record, or nil if it has another revision or a split has moved it out of span (rule R8).
-func (d *dueRecord) load(v *view, span keys.Span) (*keyrecord.Record, error) {
+func (d *dueRecord) load(v *evalReader, span keys.Span) (*keyrecord.Record, error) {
 	if !span.Contains(d.key) {
 		return nil, nil
 	}

@@ -235,7 +235,7 @@ func (s *Store) carryMessages(r *Replica, req *locuspb.DeliverRequest, ended fun
 //
 // Tests: TestQ2MessagesKeepTheirOrder.
 func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) {
-	v, err := r.acquireView(r.snapshot().desc.Epoch.Bounds, 0)
+	v, err := r.acquireReadPoint(r.snapshot().desc.Epoch.Bounds, 0)
 	if err != nil {
 		return nil, err
 	}

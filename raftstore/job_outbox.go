@@ -19,7 +19,7 @@ import (
 // deleted records for up to an hour. Whoever walked over these for each delivery and for each watermark would become slower
 // and slower, and leave no worker for other reads.
 //
-// Invariant: within span, the index has the messages as of one entry, which is at least as new as every view.
+// Invariant: within span, the index has the messages as of one entry, which is at least as new as every read point.
 type outbox struct {
 	mu struct {
 		sync.Mutex
@@ -130,7 +130,8 @@ func (o *outbox) nextSpent() (d dueRecord, ok bool) {
 	return d, ok
 }
 
-// applying tells the index of the key records of an entry. REQUIRES: the engine has the entry, and no view can see it yet.
+// applying tells the index of the key records of an entry. REQUIRES: the engine has the entry, and no read point can
+// see it yet.
 func (o *outbox) applying(writes []entry.RecordWrite) error {
 	if len(writes) == 0 {
 		return nil
@@ -173,7 +174,7 @@ func (r *Replica) messages(seq ids.Seq, span keys.Span, f func(*keyrecord.Record
 		return err
 	}
 	if index == nil {
-		return r.store.storedView(seq).records(keyrecord.Outbox, span, f)
+		return r.store.storedReader(seq).records(keyrecord.Outbox, span, f)
 	}
 	for key := range index {
 		value, _, found, err := r.store.engine.Get(storefmt.RecordKey([]byte(key)), seq)
@@ -224,7 +225,7 @@ func (r *Replica) undeliveredParts(seq ids.Seq, job []byte, span keys.Span) (hlc
 
 // readWaiting calls f with the messages that the engine has for the keys in span.
 func (s *Store) readWaiting(seq ids.Seq, span keys.Span, f func(*keyrecord.Record, waitingMessage)) (failed error) {
-	err := s.storedView(seq).records(keyrecord.Outbox, span, func(rec *keyrecord.Record) bool {
+	err := s.storedReader(seq).records(keyrecord.Outbox, span, func(rec *keyrecord.Record) bool {
 		var m waitingMessage
 		m, failed = waitingOf(rec)
 		f(rec, m)

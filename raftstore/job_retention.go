@@ -133,7 +133,7 @@ type keyFrontier struct {
 func (s *Store) frontiers(span keys.Span) (out []keyFrontier, failed error) {
 	seq := s.holds.Acquire(s.engine.MaxSeq())
 	defer s.holds.Release(seq)
-	all := s.storedView(seq)
+	all := s.storedReader(seq)
 	err := all.records(keyrecord.Progress, span, func(r *keyrecord.Record) bool {
 		var f frontier.Frontier
 		if f, failed = jobeval.FrontierOf(r); f != nil {

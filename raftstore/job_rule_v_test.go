@@ -227,9 +227,9 @@ func TestV2AnUndeliveredPartHoldsTheWatermarkBack(t *testing.T) {
 	}
 }
 
-// Rule V2: parts that were left hold the watermark back, also for a view from before they were sent anew.
+// Rule V2: parts that were left hold the watermark back, also for a read point from before they were sent anew.
 //
-// *Breaks:* the index has lost the first message, and the view does not have the second.
+// *Breaks:* the index has lost the first message, and the read point does not have the second.
 func TestV2PartsThatAreLeftHoldTheWatermarkBack(t *testing.T) {
 	w := newWindowTest(t)
 	w.split(20, "z", 22)

@@ -267,7 +267,7 @@ func TestY3APreventedCallIsNoAttempt(t *testing.T) {
 // countRecords counts the key records of a kind on a range's leaseholder.
 func (c *testCluster) countRecords(id ids.RangeID, kind keyrecord.Kind) (count int) {
 	n := c.leaseholder(id)
-	v := view{store: n.Store, seq: n.engine.MaxSeq(), overlay: &overlay.Overlay{}}
+	v := evalReader{store: n.Store, seq: n.engine.MaxSeq(), overlay: &overlay.Overlay{}}
 	c.must(v.records(kind, c.info(id, n.id).Descriptor.Span, func(*keyrecord.Record) bool { count++; return true }))
 	return count
 }

@@ -53,12 +53,12 @@ func (r *Replica) readAhead(step *Step) {
 	if st.desc == nil || step.Seen.Next == nil || step.Rows != nil {
 		return
 	}
-	v, err := r.acquireView(st.desc.Epoch.Bounds, 0)
+	v, err := r.acquireReadPoint(st.desc.Epoch.Bounds, 0)
 	if err != nil {
 		return
 	}
 	defer v.release()
-	ahead := &view{store: r.store, seq: v.seq, overlay: &overlay.Overlay{}, at: v.at, logged: v.at}
+	ahead := &evalReader{store: r.store, seq: v.seq, overlay: &overlay.Overlay{}, at: v.at, logged: v.at}
 	r.seq.steps.pace.ReadAhead(jobReader{ahead}, keys.Span{Start: step.Seen.Next, End: step.Span.End}.Intersect(v.desc.Span))
 }
 
@@ -148,7 +148,7 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	if st.desc == nil {
 		return Progress{}, &api.RangeNotFoundError{Range: r.id}
 	}
-	v, err := r.acquireView(st.desc.Epoch.Bounds, ts)
+	v, err := r.acquireReadPoint(st.desc.Epoch.Bounds, ts)
 	if err != nil {
 		return Progress{}, err
 	}
@@ -157,7 +157,7 @@ func (r *Replica) progressAt(job []byte, span keys.Span, ts hlc.Timestamp) (Prog
 	if part.Empty() {
 		return Progress{}, &api.RangeNotFoundError{Range: r.id}
 	}
-	out, err := jobeval.ReadProgress(jobReader{r.store.storedView(v.seq)}, job, part)
+	out, err := jobeval.ReadProgress(jobReader{r.store.storedReader(v.seq)}, job, part)
 	if err == nil && out.Frontier != nil {
 		out.Undelivered, err = r.undeliveredParts(v.seq, job, part)
 	}

@@ -298,7 +298,7 @@ func (r *Replica) showTasks(req *locuspb.Request, reply func(*locuspb.Response))
 			return
 		}
 		r.store.exec.Go(QueueRead, func() {
-			v, err := r.acquireView(req.BoundsEpoch, 0)
+			v, err := r.acquireReadPoint(req.BoundsEpoch, 0)
 			if err != nil {
 				fail(err)
 				return
@@ -315,9 +315,9 @@ func (r *Replica) showTasks(req *locuspb.Request, reply func(*locuspb.Response))
 	})
 }
 
-func (v *readView) tasks(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) {
+func (v *readPoint) tasks(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) {
 	out := &locuspb.TaskResponse{}
-	records := v.r.store.storedView(v.seq)
+	records := v.r.store.storedReader(v.seq)
 	if t.Action == locuspb.TaskRequest_GET {
 		rec, err := records.record(keyrecord.Task, t.Key, t.Id)
 		if err != nil || rec == nil {

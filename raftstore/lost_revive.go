@@ -163,7 +163,7 @@ func (r *Replica) revive(step *recovery.Step, writes []*locuspb.Mutation) error 
 func (r *Replica) cutRecordsTo(span keys.Span) (ops []engine.Op, err error) {
 	err = r.withApplied(func(seq ids.Seq) (failed error) {
 		for _, kind := range []keyrecord.Kind{keyrecord.Lock, keyrecord.Progress} {
-			err := r.store.storedView(seq).records(kind, span, func(rec *keyrecord.Record) bool {
+			err := r.store.storedReader(seq).records(kind, span, func(rec *keyrecord.Record) bool {
 				if !rec.Crosses(span.End) {
 					return true
 				}

@@ -196,7 +196,7 @@ func (b *batch) commitMerge(own *replicaState, step *merge.Step) error {
 // Also enforced in read_lease.go (leased).
 //
 // Tests: TestM4AFrozenRangeServesOnlyClosedTimestamps.
-func (q *sequencer) stepFrozen(v *view, desc *topology.Descriptor) {
+func (q *sequencer) stepFrozen(v *evalReader, desc *topology.Descriptor) {
 	for _, c := range q.takeWaiting() {
 		if c.change != nil && c.change.merge != nil { // there is at most one (mergeDriver.proposing)
 			q.evaluate([]*command{c}, v, desc)

@@ -593,8 +593,8 @@ func (r *Replica) tick() {
 	r.steady.tick(r)
 }
 
-// followers returns a leader's view of the replicas of its group. A replica is active if the leader has heard from it
-// within an election timeout. The result is valid until the next call.
+// followers returns what a leader knows of the replicas of its group. A replica is active if the leader has heard from
+// it within an election timeout. The result is valid until the next call.
 func (r *Replica) followers() []ReplicaProgress {
 	if r.raft.node.BasicStatus().RaftState != raft.StateLeader {
 		clear(r.raft.silent)

@@ -20,10 +20,10 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// readView is a range at one sequence. It has everything that a read needs of the replica's state. The caller must
+// readPoint is a range at one sequence. It has everything that a read needs of the replica's state. The caller must
 // release it.
 //
-// Rule D1: A read acquires its view after it has waited.
+// Rule D1: A read acquires its read point after it has waited.
 // After any waiting, a read atomically obtains the replica's role, bounds, applied position and visible sequence. It
 // reads only at that sequence.
 //
@@ -33,13 +33,13 @@ import (
 //
 // Also enforced in apply.go (publish).
 //
-// Tests: TestD1BoundsAreTakenAfterTheWait, TestD1AViewStaysAtItsSequence, TestD1ReadsSeeWhatIsPublished.
-type readView struct {
+// Tests: TestD1BoundsAreTakenAfterTheWait, TestD1AReadPointStaysAtItsSequence, TestD1ReadsSeeWhatIsPublished.
+type readPoint struct {
 	r    *Replica
 	desc *topology.Descriptor
 	seq  ids.Seq
 	rows rowsAt
-	// count is the number of accepted entries; set for views of the newest data only.
+	// count is the number of accepted entries; set for read points of the newest data only.
 	count uint64
 	// at is the timestamp by which expiry is judged (rule C7).
 	at hlc.Timestamp
@@ -48,32 +48,33 @@ type readView struct {
 	// locks are those of the range at its visible sequence, and at all from locksSince on.
 	locks               *locks.Table
 	visible, locksSince ids.Seq
-	// late has the writes to the span completed that belong to the view and have later sequences, in key order (txn_asof.go).
+	// late has the writes to the span completed that belong to the read point and have later sequences, in key order
+	// (txn_asof.go).
 	late      []lateWrite
 	completed keys.Span
 	// valid is unbounded, unless a merge has left only this part of the range readable at the timestamp.
 	valid keys.Span
 }
 
-func (v *readView) release() { v.r.store.holds.Release(v.seq) }
+func (v *readPoint) release() { v.r.store.holds.Release(v.seq) }
 
-// acquireView fixes role, bounds and sequence in one critical section. With ts 0 the view shows the newest data,
-// otherwise the range as of ts, which must be closed here.
-func (r *Replica) acquireView(bounds uint64, ts hlc.Timestamp) (*readView, error) {
-	return r.acquireViewOf(keys.Span{}, bounds, ts)
+// acquireReadPoint fixes role, bounds and sequence in one critical section. With ts 0 the read point shows the newest
+// data, otherwise the range as of ts, which must be closed here.
+func (r *Replica) acquireReadPoint(bounds uint64, ts hlc.Timestamp) (*readPoint, error) {
+	return r.acquireReadPointOf(keys.Span{}, bounds, ts)
 }
 
-// acquireViewOf is acquireView for a reader of one span. A scan of an idle range continues at that range's last entry,
-// which may be older than the last write of a neighbor that has merged with it since (rule M6).
-func (r *Replica) acquireViewOf(span keys.Span, bounds uint64, ts hlc.Timestamp) (*readView, error) {
-	v, err := r.acquireViewLocked(span, bounds, ts)
+// acquireReadPointOf is acquireReadPoint for a reader of one span. A scan of an idle range continues at that range's
+// last entry, which may be older than the last write of a neighbor that has merged with it since (rule M6).
+func (r *Replica) acquireReadPointOf(span keys.Span, bounds uint64, ts hlc.Timestamp) (*readPoint, error) {
+	v, err := r.acquireReadPointLocked(span, bounds, ts)
 	if moved, ok := errors.AsType[*api.EpochMismatchError](err); ok {
 		moved.Routes = r.store.routesOf(r.snapshot().desc)
 	}
 	return v, err
 }
 
-func (r *Replica) acquireViewLocked(span keys.Span, bounds uint64, ts hlc.Timestamp) (*readView, error) {
+func (r *Replica) acquireReadPointLocked(span keys.Span, bounds uint64, ts hlc.Timestamp) (*readPoint, error) {
 	published := ids.Seq(r.store.published.Load())
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -81,18 +82,21 @@ func (r *Replica) acquireViewLocked(span keys.Span, bounds uint64, ts hlc.Timest
 	if err := r.servable(s, bounds); err != nil {
 		return nil, err
 	}
-	return r.viewLocked(s, span, published, ts)
+	return r.readPointLocked(s, span, published, ts)
 }
 
-// viewLocked fixes the sequence of a view. published is as for rowsAt. REQUIRES: r.mu, and the replica is readable.
-func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq, ts hlc.Timestamp) (*readView, error) {
+// readPointLocked fixes the sequence of a read point. published is as for rowsAt. REQUIRES: r.mu, and the replica is
+// readable.
+func (r *Replica) readPointLocked(
+	s *replicaState, span keys.Span, published ids.Seq, ts hlc.Timestamp,
+) (*readPoint, error) {
 	if s.ingesting || s.gone {
 		invariant.Fail("range %s is read while its data is replaced or wiped (E4, I11)", r.id)
 	}
 	if s.locksSince > s.visible {
 		invariant.Fail("range %s: locks from sequence %d are visible at %d (T12)", r.id, s.locksSince, s.visible)
 	}
-	v := r.newView(s)
+	v := r.newReadPoint(s)
 	if ts == 0 || ts >= s.applied.TS {
 		if ts > s.applied.Closed && ts > s.closed {
 			return nil, &api.TimestampUnavailableError{Timestamp: ts, Oldest: r.history.Oldest(), Reason: "it is above this replica's closed timestamp"}
@@ -129,9 +133,9 @@ func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq,
 	return v, nil
 }
 
-// newView returns a view without a sequence.
-func (r *Replica) newView(s *replicaState) *readView {
-	return &readView{
+// newReadPoint returns a read point without a sequence.
+func (r *Replica) newReadPoint(s *replicaState) *readPoint {
+	return &readPoint{
 		r: r, desc: s.desc, at: s.applied.TS, closed: s.closed, locks: s.locks, visible: s.visible, locksSince: s.locksSince,
 	}
 }
@@ -305,14 +309,14 @@ func (r *Replica) whenClosedFor(tl *timeline.Timeline, ts hlc.Timestamp, f func(
 // had expired when the read began.
 func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl *timeline.Timeline, done func(*locuspb.Response)) {
 	var resp *locuspb.Response
-	var expiry hlc.Timestamp // the earliest expiry above the view's timestamp that the response depends on
+	var expiry hlc.Timestamp // the earliest expiry above the read point's timestamp that the response depends on
 	q := &lockedRead{r: r, bounds: req.BoundsEpoch, ts: ts, timeline: tl}
 	if get := req.GetGet(); get == nil {
 		q.span = api.SpanFromProto(req.GetScan().GetSpan())
 	} else if ts != 0 {
 		q.span = keys.KeySpan(get.Key)
 	}
-	q.look = func(v *readView) (read keys.Span, err error) {
+	q.look = func(v *readPoint) (read keys.Span, err error) {
 		switch op := req.Op.(type) {
 		case *locuspb.Request_Get:
 			resp, expiry, err = v.get(op.Get)
@@ -337,7 +341,7 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl
 		}
 		return read, err
 	}
-	q.done = func(v *readView, err error) {
+	q.done = func(v *readPoint, err error) {
 		if err != nil {
 			done(&locuspb.Response{Error: api.ToProto(err)})
 			return
@@ -381,7 +385,7 @@ func (r *Replica) answerRead(req *locuspb.Request, resp *locuspb.Response, expir
 }
 
 // get returns a record and its expiry. The response's timestamp is when the record was written or expired; 0 if none is stored.
-func (v *readView) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp, error) {
+func (v *readPoint) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp, error) {
 	if !v.desc.Span.Contains(op.Key) {
 		return nil, 0, &api.EpochMismatchError{Range: v.r.id, Routes: v.r.store.routesOf(v.desc)}
 	}
@@ -402,10 +406,10 @@ func (v *readView) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp
 	return &locuspb.Response{Timestamp: uint64(changed), Result: &locuspb.Response_Get{Get: out}}, hlc.Timestamp(out.Expires), nil
 }
 
-func (v *readView) record(key []byte) (engine.Value, bool, error) {
+func (v *readPoint) record(key []byte) (engine.Value, bool, error) {
 	if len(v.late) > 0 {
 		if late := v.lateIn(keys.KeySpan(storefmt.DataKey(key))); len(late) > 0 {
-			return v.viewOf(late[0].seq).record(key)
+			return v.atSeq(late[0].seq).record(key)
 		}
 	}
 	val, found, err := v.r.store.get(key, v.seq, v.rows)
@@ -419,9 +423,9 @@ const (
 	maxScanBytes     = 8 << 20
 )
 
-// scan returns a page, the first expiry in it, and the part of the span that it covers. In a view with late writes the page ends
-// where these are not known any more.
-func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hlc.Timestamp, read keys.Span, _ error) {
+// scan returns a page, the first expiry in it, and the part of the span that it covers. In a read point with late
+// writes the page ends where these are not known any more.
+func (v *readPoint) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hlc.Timestamp, read keys.Span, _ error) {
 	span := api.SpanFromProto(op.Span)
 	if span.Empty() {
 		return nil, 0, read, &api.InvalidArgumentError{Reason: "the span's start must be before its end"}
@@ -460,9 +464,9 @@ func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hl
 	return &locuspb.Response{Result: &locuspb.Response_Scan{Scan: out}}, res.MinExpiryAfter, read, nil
 }
 
-// packed scans the engine at the view's sequence. If the engine can't read its data, that is damage, and the store
-// stops.
-func (v *readView) packed(o engine.ScanOptions) (engine.ScanResult, error) {
+// packed scans the engine at the read point's sequence. If the engine can't read its data, that is damage, and the
+// store stops.
+func (v *readPoint) packed(o engine.ScanOptions) (engine.ScanResult, error) {
 	o.Seq = v.seq
 	o.At = v.at
 	o.Gaps = v.r.store.gaps

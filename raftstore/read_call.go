@@ -56,7 +56,7 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, tl *timeline.T
 		fail(&api.RetryError{Reason: "the store has just started and does not know the time"})
 		return
 	}
-	v, err := r.acquireView(req.BoundsEpoch, 0)
+	v, err := r.acquireReadPoint(req.BoundsEpoch, 0)
 	if err != nil {
 		fail(err)
 		return
@@ -73,7 +73,7 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, tl *timeline.T
 	tx := &readTx{
 		checkedTx: checkedTx{r: r, desc: v.desc, session: req.Session},
 		locks:     v.locks,
-		view:      &view{store: s, seq: v.seq, rows: v.rows, overlay: &overlay.Overlay{}, at: now, logged: v.at},
+		reader:    &evalReader{store: s, seq: v.seq, rows: v.rows, overlay: &overlay.Overlay{}, at: now, logged: v.at},
 	}
 	result, err := s.opts.Evaluator.Evaluate(req.GetCall(), tx)
 	tx.closed = true
@@ -83,7 +83,7 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, tl *timeline.T
 		fail(s.failRead(tx.failed))
 	case tx.locked:
 		s.command(r, req, tl, done) // there it waits for the lock, and no younger transaction takes its keys meanwhile (rule T10)
-	case tx.view.expiredByClock:
+	case tx.reader.expiredByClock:
 		// A record that the call has read has expired by the clock, but not yet by the log, which decides (rule C7). An
 		// entry with the current time settles this, and then the call runs again, because the record may have been
 		// overwritten in the meantime.
@@ -107,13 +107,13 @@ func (r *Replica) runReadCall(req *locuspb.Request, settled bool, tl *timeline.T
 // readTx is the Tx of a read-only call.
 type readTx struct {
 	checkedTx
-	view  *view
-	locks *locks.Table
+	reader *evalReader
+	locks  *locks.Table
 	// locked: the call has met an exclusive lock.
 	locked bool
 }
 
-func (t *readTx) Timestamp() hlc.Timestamp { return t.view.at }
+func (t *readTx) Timestamp() hlc.Timestamp { return t.reader.at }
 
 func (t *readTx) Get(key []byte) ([]byte, bool, error) {
 	if err := t.check(key); err != nil {
@@ -122,7 +122,7 @@ func (t *readTx) Get(key []byte) ([]byte, bool, error) {
 	if t.locked = t.locked || t.locks.Exclusive(key) != nil; t.locked {
 		return nil, false, ErrLocked
 	}
-	rec, found, err := t.view.get(key)
+	rec, found, err := t.reader.get(key)
 	if err != nil {
 		t.failed = err
 	}
@@ -136,7 +136,7 @@ func (t *readTx) Scan(span keys.Span, strip int, f func(batch []byte) bool) erro
 	if t.locked = t.locked || len(t.locks.ExclusiveIn(span)) > 0; t.locked {
 		return ErrLocked
 	}
-	_, err := t.view.scanPacked(span, strip, f)
+	_, err := t.reader.scanPacked(span, strip, f)
 	if err != nil {
 		t.failed = err
 	}
@@ -159,8 +159,8 @@ func (t *readTx) Delete([]byte) error             { return errReading }
 //
 // Tests: TestC19….
 type Pinned struct {
-	state *readView
-	view  view
+	point  *readPoint
+	reader evalReader
 }
 
 // Pin waits until the store has confirmed that it leads the range of a request. The caller must close the result.
@@ -179,29 +179,32 @@ func Pin(ctx context.Context, s *Store, req *locuspb.Request) (*Pinned, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := r.acquireView(req.BoundsEpoch, 0)
+	v, err := r.acquireReadPoint(req.BoundsEpoch, 0)
 	if err != nil {
 		return nil, err
 	}
 	s.metrics.reads.Add(1)
-	return &Pinned{v, view{store: s, seq: v.seq, rows: v.rows, overlay: &overlay.Overlay{}, at: s.clock.Now(), logged: max(v.at, v.closed)}}, nil
+	return &Pinned{v, evalReader{
+		store: s, seq: v.seq, rows: v.rows, overlay: &overlay.Overlay{},
+		at: s.clock.Now(), logged: max(v.at, v.closed),
+	}}, nil
 }
 
 // Close releases the state.
-func (p *Pinned) Close() { p.state.release() }
+func (p *Pinned) Close() { p.point.release() }
 
 // Span returns the bounds of the range.
-func (p *Pinned) Span() keys.Span { return p.state.desc.Span }
+func (p *Pinned) Span() keys.Span { return p.point.desc.Span }
 
 // Timestamp returns that of a snapshot with the same records. In an idle range it can be old.
-func (p *Pinned) Timestamp() hlc.Timestamp { return p.view.logged }
+func (p *Pinned) Timestamp() hlc.Timestamp { return p.reader.logged }
 
 // Get is like Home.Get.
 func (p *Pinned) Get(key []byte) (value []byte, expires hlc.Timestamp, err error) {
 	if !p.Span().Contains(key) {
 		return nil, 0, ErrLeftHome
 	}
-	r, found, err := p.view.get(key)
+	r, found, err := p.reader.get(key)
 	if found && r.Value == nil {
 		r.Value = []byte{}
 	}
@@ -210,7 +213,7 @@ func (p *Pinned) Get(key []byte) (value []byte, expires hlc.Timestamp, err error
 
 // Scan is like Home.Scan. After an error, the caller must discard the records. REQUIRES: the span is within the range.
 func (p *Pinned) Scan(span keys.Span, reverse bool, f func(key, value []byte) bool) error {
-	err := p.view.scanOrdered(span, reverse, func(r record) bool {
+	err := p.reader.scanOrdered(span, reverse, func(r record) bool {
 		more := f(r.Key, r.Value)
 		if !more && reverse {
 			span.Start = bytes.Clone(r.Key)
@@ -224,8 +227,8 @@ func (p *Pinned) Scan(span keys.Span, reverse bool, f func(key, value []byte) bo
 
 // check returns the error of a read that has covered a span.
 func (p *Pinned) check(read keys.Span, err error) error {
-	if err == nil && (p.view.expiredByClock || len(p.state.locks.ExclusiveIn(read)) > 0) {
+	if err == nil && (p.reader.expiredByClock || len(p.point.locks.ExclusiveIn(read)) > 0) {
 		return ErrLeftHome
 	}
-	return p.view.store.failRead(err)
+	return p.reader.store.failRead(err)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Chunk is a piece that was read for a function that takes columns. It has cached columns, records that remain to be
-// decoded, or both. Another goroutine may use it while Cells reads the next pieces. It is valid until the view is
+// decoded, or both. Another goroutine may use it while Cells reads the next pieces. It is valid until the View is
 // closed.
 type Chunk struct {
 	cells   *Cells
@@ -42,7 +42,7 @@ const (
 // batch, and ends the piece there if that returns false.
 func (c *Cells) Read(needs columns.Needs, more func(Batch) bool) (*Chunk, error) {
 	k := &Chunk{cells: c, fields: needs.Fields, columns: make([]*columns.Column, len(needs.Fields)), decoded: true}
-	shared := c.Remembers() && len(c.view.lateIn(c.piece.Span)) == 0 // rule K6
+	shared := c.Remembers() && len(c.point.lateIn(c.piece.Span)) == 0 // rule K6
 	var cached *scancache.Outline
 	var found []*columns.Column
 	if shared {
@@ -65,7 +65,7 @@ func (c *Cells) Read(needs columns.Needs, more func(Batch) bool) (*Chunk, error)
 		return k, k.takePart(cached, found, span)
 	}
 	if shared {
-		c.view.r.store.yield()
+		c.point.r.store.yield()
 		k.ticket = c.cells.Claim(&c.piece, c.end, k.outline.Bounds, k.mark(k.Len()).Bytes)
 		if k.Cacheable() {
 			c.claimed += c.read.Bytes
@@ -133,7 +133,7 @@ func (c *Cells) locate(cell *scancache.Outline, key []byte) (scancache.Mark, err
 			at = m
 		}
 	}
-	err := c.view.viewOf(c.view.seq).blocks(keys.Span{Start: at.Key, End: key}, c.strip, func(b block) bool {
+	err := c.point.atSeq(c.point.seq).blocks(keys.Span{Start: at.Key, End: key}, c.strip, func(b block) bool {
 		at.Records, at.Bytes = at.Records+b.Records, at.Bytes+len(b.Batch)
 		return true
 	})
@@ -228,7 +228,7 @@ func (k *Chunk) Batch(from, to int) Batch {
 		Len: b.Records, Columns: k.columns, Records: b.Packed, Start: start.Key, Sample: k.outline.Sample,
 	}
 	b.Block.Load = func() (records []byte, err error) {
-		err = k.cells.view.blocks(keys.Span{Start: start.Key, End: end.Key}, k.cells.strip, func(b block) bool {
+		err = k.cells.point.blocks(keys.Span{Start: start.Key, End: end.Key}, k.cells.strip, func(b block) bool {
 			records = append(records, b.Batch...)
 			return true
 		})

@@ -16,17 +16,17 @@ import (
 // Tests for rule D5, the scan cache. The cache's own tests are in package scancache; these check that it is updated in
 // the right order.
 
-// view opens a view of a range on a node, whatever the node's role is, at a closed timestamp; 0: with everything that
+// view opens a View of a range on a node, whatever the node's role is, at a closed timestamp; 0: with everything that
 // the node has applied.
 func (n *testNode) view(id ids.RangeID, ts hlc.Timestamp) View {
 	n.c.t.Helper()
 	r := n.replica(id)
-	v, err := r.acquireView(r.snapshot().desc.Epoch.Bounds, ts)
+	v, err := r.acquireReadPoint(r.snapshot().desc.Epoch.Bounds, ts)
 	n.c.must(err)
-	return openView{readView: v, once: new(sync.Once)}
+	return openReadPoint{readPoint: v, once: new(sync.Once)}
 }
 
-// shown returns the records that a view shows in the part [from, to) of keyspace 1.
+// shown returns the records that a View shows in the part [from, to) of keyspace 1.
 func (c *testCluster) shown(v View, from, to string) string {
 	c.t.Helper()
 	var out []string
@@ -40,7 +40,7 @@ func (c *testCluster) shown(v View, from, to string) string {
 	return strings.Join(out, " ")
 }
 
-// look returns what a new view shows in a part of keyspace 1.
+// look returns what a new View shows in a part of keyspace 1.
 func (n *testNode) look(id ids.RangeID, from, to string) string {
 	n.c.t.Helper()
 	v := n.view(id, 0)
@@ -78,7 +78,7 @@ func TestD5AWriteThatIsNotVisibleYet(t *testing.T) {
 	}
 }
 
-// After a snapshot has replaced the range's data, an older view still shows the old data and a new view the new data,
+// After a snapshot has replaced the range's data, an older View still shows the old data and a new View the new data,
 // whichever of them fills the cache.
 func TestD5ASnapshotEndsWhatWasScanned(t *testing.T) {
 	c := newTestCluster(t, 3, func(o *Options) { o.RetainedEntries = 1; o.MaxLagBytes = 1 })

@@ -31,8 +31,8 @@ func TestD1BoundsAreTakenAfterTheWait(t *testing.T) {
 	}
 }
 
-// Rule D1: a view stays at one sequence. An entry that writes two keys is applied between two reads of the view.
-func TestD1AViewStaysAtItsSequence(t *testing.T) {
+// Rule D1: a View stays at one sequence. An entry that writes two keys is applied between two reads of the View.
+func TestD1AReadPointStaysAtItsSequence(t *testing.T) {
 	c := newTestCluster(t, 1)
 	n := c.node(1)
 	two := func(v string) *locuspb.Request {

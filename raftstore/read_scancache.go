@@ -27,7 +27,7 @@ func (s *Store) commit(batches ...engine.Batch) error {
 	return nil
 }
 
-// block is a part of a view's span with everything that the view shows there.
+// block is a part of a read point's span with everything that the read point shows there.
 type block struct {
 	scancache.Part
 	end    []byte // where the next block begins
@@ -37,12 +37,12 @@ type block struct {
 // blocks calls f with the blocks of a span of engine keys, until f returns false. The keys in them lack their first
 // strip bytes. It reads from the scan cache where that has the records. Otherwise it reads from the engine and fills
 // the cache.
-func (v *readView) blocks(span keys.Span, strip int, f func(block) (more bool)) error {
+func (v *readPoint) blocks(span keys.Span, strip int, f func(block) (more bool)) error {
 	return v.readBlocks(span, strip, true, f)
 }
 
 // readBlocks is blocks, but fills the cache only if cache is set.
-func (v *readView) readBlocks(span keys.Span, strip int, cache bool, f func(block) (more bool)) error {
+func (v *readPoint) readBlocks(span keys.Span, strip int, cache bool, f func(block) (more bool)) error {
 	if len(v.late) > 0 {
 		return v.blocksOfPieces(span, strip, f)
 	}
@@ -66,7 +66,7 @@ func (v *readView) readBlocks(span keys.Span, strip int, cache bool, f func(bloc
 
 // fill reads a part of the span that the cache does not have from the engine, and may add it to the cache. It
 // returns false if f has stopped the scan.
-func (v *readView) fill(span keys.Span, strip int, cache bool, f func(block) (more bool)) (more bool, err error) {
+func (v *readPoint) fill(span keys.Span, strip int, cache bool, f func(block) (more bool)) (more bool, err error) {
 	s := v.r.store
 	buf := batchBuffers.Get().(*[]byte) // one buffer for all batches
 	defer batchBuffers.Put(buf)

@@ -135,7 +135,7 @@ type replicaState struct {
 	damaged bool
 	// peers has the stores of replicas that are not in the descriptor (see notePeer).
 	peers map[ids.ReplicaID]ids.StoreID
-	// progress is the leader's view of the followers, refreshed on ticks.
+	// progress is what the leader knows of the followers, refreshed on ticks.
 	progress  []ReplicaProgress
 	lastIndex ids.Index
 	// oldest has, for each follower that has reported it to this leader, the oldest timestamp at which the follower can

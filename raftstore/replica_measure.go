@@ -120,7 +120,7 @@ func (s *Store) Counted(id ids.RangeID) (bytes, records uint64) {
 // measuring is a measurement in progress.
 type measuring struct {
 	r     *Replica
-	v     *readView
+	v     *readPoint
 	done  func(Measure, error)
 	spans []keys.Span // engine spans that are not read yet: the data, then the key records
 	found Measure
@@ -148,9 +148,9 @@ func (s *Store) MeasureRange(id ids.RangeID, boundsEpoch uint64, done func(Measu
 		done(Measure{}, &api.RangeNotFoundError{Range: id})
 		return
 	}
-	// Taken before the view, so that an entry applied in between is counted twice rather than not at all.
+	// Taken before the read point, so that an entry applied in between is counted twice rather than not at all.
 	counted := r.snapshot().applied
-	v, err := r.acquireView(boundsEpoch, 0)
+	v, err := r.acquireReadPoint(boundsEpoch, 0)
 	if err != nil {
 		done(Measure{}, err)
 		return

@@ -61,7 +61,7 @@ type Tx interface {
 	Range() ids.RangeID
 }
 
-// View is a consistent view of a range at one timestamp, for range functions. The caller must close it.
+// View is a consistent snapshot of a range at one timestamp, for range functions. The caller must close it.
 type View interface {
 	Timestamp() hlc.Timestamp
 	Get(key []byte) (value []byte, found bool, err error)
@@ -113,7 +113,7 @@ type RangeInfo struct {
 	Progress []ReplicaProgress
 }
 
-// ReplicaProgress is the leader's view of one replica.
+// ReplicaProgress is what the leader knows of one replica.
 type ReplicaProgress struct {
 	Replica ids.ReplicaID
 	Match   ids.Index

@@ -300,8 +300,8 @@ func (r *Replica) clockAt(req *locuspb.Request, tl *timeline.Timeline, reply fun
 	})
 }
 
-// OpenView opens a view of a range for a function that reads a span. With ts 0 it shows the newest data, linearizably; otherwise
-// the range as of ts. done gets the view, which the caller must close, or an error.
+// OpenView opens a View of a range for a function that reads a span. With ts 0 it shows the newest data, linearizably;
+// otherwise the range as of ts. done gets the View, which the caller must close, or an error.
 func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts hlc.Timestamp, done func(View, error)) {
 	r := s.replica(id)
 	if r == nil || s.stopped() {
@@ -313,13 +313,13 @@ func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts 
 		return
 	}
 	q := &lockedRead{r: r, bounds: boundsEpoch, ts: ts, span: span}
-	q.look = func(v *readView) (keys.Span, error) { return span.Intersect(v.desc.Span), nil }
-	q.done = func(v *readView, err error) {
+	q.look = func(v *readPoint) (keys.Span, error) { return span.Intersect(v.desc.Span), nil }
+	q.done = func(v *readPoint, err error) {
 		if err != nil {
 			done(nil, err)
 			return
 		}
-		done(openView{v, new(sync.Once)}, nil)
+		done(openReadPoint{v, new(sync.Once)}, nil)
 	}
 	if ts == 0 {
 		r.confirmLeadership(s.clock.Last(), q.resume)

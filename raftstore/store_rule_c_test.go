@@ -397,7 +397,7 @@ func TestC8TheRetentionWindow(t *testing.T) {
 	if p := c.do(n, testRange, getAt("x", e.Oldest)); p.err() != nil {
 		t.Fatalf("the oldest that works does not: %v", p.err())
 	}
-	// An open view keeps its timestamp readable.
+	// An open View keeps its timestamp readable.
 	var v View
 	n.OpenView(testRange, 1, keys.Span{}, at[52], func(view View, err error) { c.must(err); v = view })
 	c.settle()

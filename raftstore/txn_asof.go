@@ -19,16 +19,17 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
-// A transaction's write has the timestamp of its commit, but reaches its range in a later entry. So a view as of a timestamp may
-// have keys locked whose transactions have committed by then. It reads each of these where its lock has ended:
+// A transaction's write has the timestamp of its commit, but reaches its range in a later entry. So a read point as of
+// a timestamp may have keys locked whose transactions have committed by then. It reads each of these where its lock has
+// ended:
 //
 //	entries:       [ b is locked ] at 990  . . .  [ b = 15 at 1000; no lock ] at 1004
 //	a read at 995: waits for the end of the lock, and reads b at the first sequence
 //	at 1002:       waits as well, and reads b at the second
 //
 // Rule T12: A snapshot read resolves a locked key at the lock's release.
-// Because a commit is above its locks, a view at any timestamp from the commit onwards contains either the lock or its
-// release. A read that finds a locked key proceeds as follows:
+// Because a commit is above its locks, a read point at any timestamp from the commit onwards contains either the lock
+// or its release. A read that finds a locked key proceeds as follows:
 //
 //  1. It waits until the lock is released on its replica, and restarts. A follower redirects it to the leaseholder
 //     after a second.
@@ -41,15 +42,16 @@ import (
 //
 // Tests: TestT12ReadsAtATimestamp, TestT12ARecoveryUndoesTheEnd, TestT12AFollowerGivesUp.
 
-// lateWrite is a write that belongs to a view, although its entry has a later sequence.
+// lateWrite is a write that belongs to a read point, although its entry has a later sequence.
 type lateWrite struct {
 	key []byte
 	seq ids.Seq
 }
 
-// lockedRead opens a view that shows everything which transactions have committed, in the span that look returns. With ts 0 the
-// view is linearizable, otherwise as of ts. look may read the view, and is called again if the view was not complete there. done
-// must release the view. It begins with read or resume, once leadership is confirmed or ts is closed.
+// lockedRead acquires a read point that shows everything which transactions have committed, in the span that look
+// returns. With ts 0 the read point is linearizable, otherwise as of ts. look may use the read point, and is called
+// again if that was not complete there. done must release the read point. The read begins with read or resume, once
+// leadership is confirmed or ts is closed.
 //
 // The read starts again after it has waited for a lock. It holds no old versions meanwhile, because a Raft snapshot
 // could replace them.
@@ -58,8 +60,8 @@ type lockedRead struct {
 	bounds uint64
 	span   keys.Span // contains all keys that are read
 	ts     hlc.Timestamp
-	look   func(*readView) (keys.Span, error)
-	done   func(*readView, error)
+	look   func(*readPoint) (keys.Span, error)
+	done   func(*readPoint, error)
 	waited bool
 	// timeline is that of the request; it may be nil.
 	timeline *timeline.Timeline
@@ -86,7 +88,7 @@ func (q *lockedRead) read() {
 		q.done(nil, errStopping)
 		return
 	}
-	v, err := r.acquireViewOf(q.span, q.bounds, q.ts)
+	v, err := r.acquireReadPointOf(q.span, q.bounds, q.ts)
 	if err != nil {
 		q.done(nil, err)
 		return
@@ -138,12 +140,12 @@ func (q *lockedRead) resume(err error) {
 }
 
 // complete finds the late writes to a span. It returns the locks that have to end before it can.
-func (v *readView) complete(span keys.Span) (held []*locks.Lock, failed error) {
+func (v *readPoint) complete(span keys.Span) (held []*locks.Lock, failed error) {
 	if v.seq >= v.locksSince {
 		return v.locks.ExclusiveIn(span), nil
 	}
 	var end ids.Seq // of the last lock, which often has the next key too
-	err := v.r.store.storedView(v.seq).records(keyrecord.Exclusive, span, func(rec *keyrecord.Record) bool {
+	err := v.r.store.storedReader(v.seq).records(keyrecord.Exclusive, span, func(rec *keyrecord.Record) bool {
 		granted := locks.HeldSince(rec)
 		if l := v.locks.Exclusive(rec.Key); l != nil && l.Granted == granted {
 			if len(held) == 0 || held[len(held)-1] != l {
@@ -159,12 +161,12 @@ func (v *readView) complete(span keys.Span) (held []*locks.Lock, failed error) {
 	return held, err
 }
 
-// addLate adds the write with which the lock of a key has ended, if that belongs to the view. It returns the sequence of the end,
-// and tries guess first.
-func (v *readView) addLate(key []byte, granted hlc.Timestamp, guess ids.Seq) (end ids.Seq, failed error) {
+// addLate adds the write with which the lock of a key has ended, if that belongs to the read point. It returns the
+// sequence of the end, and tries guess first.
+func (v *readPoint) addLate(key []byte, granted hlc.Timestamp, guess ids.Seq) (end ids.Seq, failed error) {
 	s, undone := v.r.store, v.r.store.holds.Undone()
 	over := func(seq ids.Seq) bool {
-		rec, err := s.storedView(retention.ClampUndone(seq, undone)).record(keyrecord.Exclusive, key, nil)
+		rec, err := s.storedReader(retention.ClampUndone(seq, undone)).record(keyrecord.Exclusive, key, nil)
 		failed = cmp.Or(failed, err)
 		return locks.HeldSince(rec) != granted
 	}
@@ -207,8 +209,8 @@ func (s *Store) deletedAt(key []byte, seq ids.Seq) (hlc.Timestamp, error) {
 	return locks.DeletedAt(rec), nil
 }
 
-// lateIn returns the view's late writes to a span of engine keys.
-func (v *readView) lateIn(span keys.Span) []lateWrite {
+// lateIn returns the read point's late writes to a span of engine keys.
+func (v *readPoint) lateIn(span keys.Span) []lateWrite {
 	if len(v.late) == 0 {
 		return nil
 	}
@@ -217,13 +219,14 @@ func (v *readView) lateIn(span keys.Span) []lateWrite {
 	return v.late[from : from+n]
 }
 
-// viewOf returns a view without late writes that shows the range at a sequence. It shares the hold of v, and is not released.
-func (v *readView) viewOf(seq ids.Seq) *readView {
-	return &readView{r: v.r, desc: v.desc, seq: seq, at: v.at}
+// atSeq returns a read point without late writes that shows the range at a sequence. It shares the hold of v, and is
+// not released.
+func (v *readPoint) atSeq(seq ids.Seq) *readPoint {
+	return &readPoint{r: v.r, desc: v.desc, seq: seq, at: v.at}
 }
 
-// pieces cuts a span of engine keys at the late writes. It yields each piece with a view that has none.
-func (v *readView) pieces(span keys.Span, reverse bool) iter.Seq2[keys.Span, *readView] {
+// pieces cuts a span of engine keys at the late writes. It yields each piece with a read point that has none.
+func (v *readPoint) pieces(span keys.Span, reverse bool) iter.Seq2[keys.Span, *readPoint] {
 	type piece struct {
 		span keys.Span
 		seq  ids.Seq
@@ -238,17 +241,17 @@ func (v *readView) pieces(span keys.Span, reverse bool) iter.Seq2[keys.Span, *re
 	if reverse {
 		slices.Reverse(list)
 	}
-	return func(yield func(keys.Span, *readView) bool) {
+	return func(yield func(keys.Span, *readPoint) bool) {
 		for _, p := range list {
-			if !p.span.Empty() && !yield(p.span, v.viewOf(p.seq)) {
+			if !p.span.Empty() && !yield(p.span, v.atSeq(p.seq)) {
 				return
 			}
 		}
 	}
 }
 
-// packedPieces is packed for a view with late writes. It sets only those results that a scan request needs.
-func (v *readView) packedPieces(o engine.ScanOptions) (all engine.ScanResult, err error) {
+// packedPieces is packed for a read point with late writes. It sets only those results that a scan request needs.
+func (v *readPoint) packedPieces(o engine.ScanOptions) (all engine.ScanResult, err error) {
 	limit, maxBytes := o.Limit, o.MaxBytes
 	o.Buffer = func() []byte { return []byte{} } // most pieces have one record
 	for span, piece := range v.pieces(o.Span, o.Reverse) {
@@ -274,8 +277,8 @@ func (v *readView) packedPieces(o engine.ScanOptions) (all engine.ScanResult, er
 	return all, nil
 }
 
-// blocksOfPieces is blocks for a view with late writes.
-func (v *readView) blocksOfPieces(span keys.Span, strip int, f func(block) (more bool)) error {
+// blocksOfPieces is blocks for a read point with late writes.
+func (v *readPoint) blocksOfPieces(span keys.Span, strip int, f func(block) (more bool)) error {
 	more := true
 	for span, piece := range v.pieces(span, false) {
 		err := piece.blocks(span, strip, func(b block) bool {

@@ -154,7 +154,7 @@ func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error)
 	}
 	var records []*locuspb.GetResponse
 	for _, add := range a.own.Adds {
-		r, found, err := b.view.get(add.Key)
+		r, found, err := b.reader.get(add.Key)
 		if err != nil {
 			return nil, nil, b.fail(err)
 		}
@@ -245,7 +245,7 @@ func (b *batch) checkPart(p *footprint.Part) (expires hlc.Timestamp, err error) 
 // changed returns a key whose record is not what adjoining reads have found; nil if there is none. It calls saw with each record.
 func (b *batch) changed(reads []*locuspb.Read, saw func(record)) (key []byte, err error) {
 	if first := reads[0]; len(first.End) == 0 {
-		r, _, err := b.view.get(first.Key)
+		r, _, err := b.reader.get(first.Key)
 		saw(r)
 		if !r.is(first) {
 			key = first.Key
@@ -254,7 +254,7 @@ func (b *batch) changed(reads []*locuspb.Read, saw func(record)) (key []byte, er
 	}
 	span := keys.Span{Start: reads[0].Key, End: reads[len(reads)-1].End}
 	records := slices.DeleteFunc(slices.Clone(reads), func(r *locuspb.Read) bool { return r.Timestamp == 0 })
-	err = b.view.scan(span, func(r record) bool {
+	err = b.reader.scan(span, func(r record) bool {
 		switch {
 		case len(records) == 0 || bytes.Compare(r.Key, records[0].Key) < 0:
 			key = bytes.Clone(r.Key) // it was added

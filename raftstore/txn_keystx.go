@@ -33,7 +33,7 @@ func (b *batch) callOnKeys(a *try, call *locuspb.CallRequest) (*locuspb.Response
 	}
 	parts := [][][]byte{a.own.Writes}
 	for _, key := range a.own.Writes {
-		r, found, err := b.view.get(key)
+		r, found, err := b.reader.get(key)
 		if err != nil {
 			return nil, nil, b.fail(err)
 		}

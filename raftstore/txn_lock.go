@@ -60,14 +60,14 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 		}
 	}
 	if q.Fetch {
-		r, found, err := b.view.get(q.Key)
+		r, found, err := b.reader.get(q.Key)
 		if err != nil {
 			return nil, b.fail(err)
 		}
 		answer.Record, expires = getResponse(found, r.Value, r.TS, r.Expires), r.Expires
 	}
 	for _, key := range q.FetchKeys {
-		r, found, err := b.view.get(key)
+		r, found, err := b.reader.get(key)
 		if err != nil {
 			return nil, b.fail(err)
 		}
@@ -148,7 +148,7 @@ func lockSize(q *locuspb.LockRequest) int {
 
 // loadLocks reads the locks of a span from the engine; nil if there are none.
 func (s *Store) loadLocks(span keys.Span, seq ids.Seq) (table *locks.Table, failed error) {
-	err := s.storedView(seq).records(keyrecord.Lock, span, func(r *keyrecord.Record) bool {
+	err := s.storedReader(seq).records(keyrecord.Lock, span, func(r *keyrecord.Record) bool {
 		var l *locks.Lock
 		if l, failed = locks.FromRecord(r); failed != nil {
 			return false

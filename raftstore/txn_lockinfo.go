@@ -131,7 +131,7 @@ func (r *Replica) unlockRecords(f func(*keyrecord.Record) bool) (failed error) {
 	if desc == nil || r.store.stopped() {
 		return &api.RangeNotFoundError{Range: r.id}
 	}
-	v, err := r.acquireView(desc.Epoch.Bounds, 0)
+	v, err := r.acquireReadPoint(desc.Epoch.Bounds, 0)
 	if err != nil {
 		return err
 	}

@@ -468,16 +468,16 @@ func TestT10ReadsMindLocks(t *testing.T) {
 	g := b.waits(b.at("p", get("p")))
 	s := b.waits(b.at("p", scan("m", "z")))
 	f := b.waits(b.at("p", function))
-	var viewed []byte
+	var opened []byte
 	b.node(2).OpenView(participant, b.info(participant, 2).Descriptor.Epoch.Bounds, keys.KeySpan(key("p")), 0, func(v View, err error) {
 		b.must(err)
 		defer v.Close()
-		viewed, _, _ = v.Get(key("p"))
+		opened, _, _ = v.Get(key("p"))
 	})
 	require.Equal(t, "10", b.ok(participant, eventual).value())
 	b.want("q", "")
 	b.sendKept()
-	require.Equal(t, []string{"15", "p=15", "15", "15"}, []string{g.value(), s.records(t)[0], string(f.resp.GetCall().GetResult()), string(viewed)})
+	require.Equal(t, []string{"15", "p=15", "15", "15"}, []string{g.value(), s.records(t)[0], string(f.resp.GetCall().GetResult()), string(opened)})
 }
 
 // Rule T10: if a scan has more pages, the rest of its span counts too.

@@ -99,7 +99,7 @@ func (b *batch) removeSpent() {
 
 // unlocksOf reports whether a message of the commit at a timestamp is still undelivered.
 func (r *Replica) unlocksOf(bounds uint64, anchor []byte, commit hlc.Timestamp) (open bool, failed error) {
-	v, err := r.acquireView(bounds, 0)
+	v, err := r.acquireReadPoint(bounds, 0)
 	if err != nil {
 		return false, err
 	}

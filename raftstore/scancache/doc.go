@@ -34,7 +34,8 @@
 //
 // Also enforced in raftstore/engine/scan.go.
 //
-// Tests: TestD5…; TestD5…, TestModel in scancache; the conformance test Blocks in engine; the simulation (views.go).
+// Tests: TestD5…; TestD5…, TestModel in scancache; the conformance test Blocks in engine; the simulation
+// (rangefuncs.go).
 //
 // # Cells
 //
@@ -53,7 +54,7 @@
 // Also enforced in server/internal/compute/rangerun/accumulate.go (resultName).
 //
 // Tests: TestModel; TestRememberedResults in server; TestResultName in server/internal/compute/rangerun;
-// TestColumnsAgreeWithAPlainLoop in internal/suites/serving; the simulation (views.go: foldView).
+// TestColumnsAgreeWithAPlainLoop in internal/suites/serving; the simulation (rangefuncs.go: readAsFold).
 //
 // # Memory
 //

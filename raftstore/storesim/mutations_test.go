@@ -134,7 +134,7 @@ var mutations = []mutant{
 		{"scancache/fill.go", "f.span.ContainsSpan(part) && f.takeWrites", "f.span.ContainsSpan(part) || f.takeWrites"},
 	}},
 	{name: "a result forgets the blocks without records (K3)", byHand: ". TestK3AnEmptyResultHasBounds", edits: []edit{
-		{"read_view.go", "\t\tc.bounds.Narrow(b.Bounds)", "\t\tif len(b.Batch) > 0 {\n\t\t\tc.bounds.Narrow(b.Bounds)\n\t\t}"},
+		{"read_rangefunc.go", "\t\tc.bounds.Narrow(b.Bounds)", "\t\tif len(b.Batch) > 0 {\n\t\t\tc.bounds.Narrow(b.Bounds)\n\t\t}"},
 	}},
 	{name: "a result is kept although one of its blocks has an end (K1)", seeds: 100, edits: []edit{
 		{"scancache/cells.go", "\tif r == nil || b.To != 0 {", "\tif r == nil {"},
@@ -191,13 +191,13 @@ var mutations = []mutant{
 		"read_call.go", "\tr.confirmLeadershipFor(tl, hlc.Timestamp(req.Token), func(err error) {\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n",
 	}}},
 	{name: "a call that only reads tells what has expired by the clock alone (C7)", seeds: 60, edits: []edit{{
-		"read_call.go", "\tcase tx.view.expiredByClock:\n", "\tcase false:\n",
+		"read_call.go", "\tcase tx.reader.expiredByClock:\n", "\tcase false:\n",
 	}}},
 	{name: "a write does not see in the overlay what it replaces (A8)", seeds: 20, edits: []edit{
-		{"eval_view.go", "ok {\n\t\tif w.Delete || v.expired(w.Expires) {", "ok && false {\n\t\tif w.Delete || v.expired(w.Expires) {"},
+		{"eval_reader.go", "ok {\n\t\tif w.Delete || v.expired(w.Expires) {", "ok && false {\n\t\tif w.Delete || v.expired(w.Expires) {"},
 	}},
 	{name: "a record that has expired is replaced (A8)", seeds: 20, edits: []edit{
-		{"eval_view.go", " || v.expired(val.Expires) {\n\t\treturn 0, err", " {\n\t\treturn 0, err"},
+		{"eval_reader.go", " || v.expired(val.Expires) {\n\t\treturn 0, err", " {\n\t\treturn 0, err"},
 	}},
 	{name: "a job's progress is an entry of its own (R11)", seeds: 20, edits: []edit{
 		{"internal/jobeval/step.go", "\t\te.saveProgress(p)\n", "\t\te.Range.(interface{ Later(func(Eval)) }).Later(func(e Eval) { e.saveProgress(p) })\n"},
@@ -365,7 +365,7 @@ var mutations = []mutant{
 		{"digest_range.go", "d.resp.Entries = applied.Count", "d.resp.Entries = uint64(applied.Index)"},
 	}},
 	{name: "check: the digest is of the newest state (O11)", seeds: 5, edits: []edit{
-		{"digest_range.go", "r.viewLocked(s, keys.Span{}, 0, ts)", "r.viewLocked(s, keys.Span{}, 0, 0)"},
+		{"digest_range.go", "r.readPointLocked(s, keys.Span{}, 0, ts)", "r.readPointLocked(s, keys.Span{}, 0, 0)"},
 	}},
 	{name: "check: a damaged replica answers reads (O12)", seeds: 40, edits: []edit{
 		{"read.go", "if s.damaged && !s.gone {", "if false {"},

@@ -177,7 +177,7 @@ func (r *run) damageLog(n *Node, dead bool) {
 // timestamp may be an hour ahead (rule C4; see ledger.plausible).
 func (r *run) jump(n *Node) {
 	c, w := r.c, r.c.W
-	// Only one clock jumps at a time, so that most clocks are right in the view of every store, and each range has
+	// Only one clock jumps at a time, so that most clocks are right as seen from every store, and each range has
 	// other stores to lead it.
 	if r.jumped != nil || !r.replicated() {
 		return

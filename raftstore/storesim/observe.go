@@ -25,7 +25,7 @@ type watch struct {
 	sorted  []*topology.Descriptor // newest, by start key; nil after a change
 	changed bool                   // newest has changed since the tiling was checked
 	applied map[ids.RangeID]map[ids.Index]appliedAt
-	seen    map[ids.StoreID]map[ids.RangeID]*view
+	seen    map[ids.StoreID]map[ids.RangeID]*observation
 	ranges  []raftstore.RangeInfo // reused by each check
 	// ended has the last descriptors of the ranges that were merged away, and furthest the newest state of each range.
 	ended    map[ids.RangeID]*topology.Descriptor
@@ -53,8 +53,8 @@ type appliedAt struct {
 	merge          raftstore.MergeState
 }
 
-// view is what one store has last reported about a range.
-type view struct {
+// observation is what one store has last reported about a range.
+type observation struct {
 	proc    *sim.Process
 	replica ids.ReplicaID
 	desc    *topology.Descriptor
@@ -67,7 +67,7 @@ func newWatch(c *Cluster) *watch {
 	return &watch{
 		c: c, leaders: make(map[leaderKey]ids.StoreID), lives: make(map[ids.RangeID]map[ids.ReplicaID]*replicaLife),
 		newest: make(map[ids.RangeID]*topology.Descriptor), applied: make(map[ids.RangeID]map[ids.Index]appliedAt),
-		seen:  make(map[ids.StoreID]map[ids.RangeID]*view),
+		seen:  make(map[ids.StoreID]map[ids.RangeID]*observation),
 		ended: make(map[ids.RangeID]*topology.Descriptor), furthest: make(map[ids.RangeID]raftstore.RangeInfo),
 	}
 }
@@ -108,15 +108,15 @@ func (x *watch) unseenRange() bool {
 // observe compares one range of a store with what is known of it.
 func (x *watch) observe(n *Node, r *raftstore.RangeInfo) {
 	id := r.Descriptor.ID
-	views := x.seen[n.ID]
-	if views == nil {
-		views = make(map[ids.RangeID]*view)
-		x.seen[n.ID] = views
+	observed := x.seen[n.ID]
+	if observed == nil {
+		observed = make(map[ids.RangeID]*observation)
+		x.seen[n.ID] = observed
 	}
-	v := views[id]
+	v := observed[id]
 	if v == nil || v.proc != n.proc || v.replica != r.Replica {
-		v = &view{proc: n.proc, replica: r.Replica}
-		views[id] = v
+		v = &observation{proc: n.proc, replica: r.Replica}
+		observed[id] = v
 	}
 	if r.Leader != 0 && (r.Leader != v.leader || r.Term != v.term) {
 		v.leader, v.term = r.Leader, r.Term

@@ -87,9 +87,9 @@ func (cl *Client) startSoon() {
 func (cl *Client) snapshot() {
 	w, l := cl.c.W, cl.c.ledger
 	if n := len(cl.c.past); n > 0 && w.Chance(0.5) {
-		cl.scanViews(cl.c.past[w.Rand.IntN(n)])
+		cl.scanRanges(cl.c.past[w.Rand.IntN(n)])
 	} else {
-		cl.scanViews(0)
+		cl.scanRanges(0)
 	}
 	read := cl.readAll
 	if w.Chance(0.5) {

@@ -411,6 +411,6 @@ func (t *teller) committed(ts hlc.Timestamp, written [][]byte) {
 		})
 	}
 	if t.r.c.W.Chance(0.2) {
-		t.cl.scanViews(ts - hlc.Timestamp(t.r.c.W.Rand.IntN(2)))
+		t.cl.scanRanges(ts - hlc.Timestamp(t.r.c.W.Rand.IntN(2)))
 	}
 }

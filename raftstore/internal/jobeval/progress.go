@@ -241,7 +241,8 @@ func reasonOf(err error) string {
 // TestJ3AJobThatIsCanceledIsCountedLater, TestJ3AJobThatIsCanceledAfterADrop.
 func ReadProgress(v Reader, job []byte, part keys.Span) (Progress, error) {
 	out := Progress{Span: part.Clone()}
-	// NB: in an old view a record may have covered more than this range does today. Each record counts where its key lies.
+	// NB: at an old timestamp a record may have covered more than this range does today. Each record counts where its
+	// key lies.
 	p := &progress{}
 	var failed error
 	skipped := skippedID(job)

@@ -36,10 +36,10 @@ func TestNoRecordIsForgotten(t *testing.T) {
 	}
 	for range 2000 {
 		x.BeginScan(1)
-		view := maps.Clone(stored)
-		for _, key := range slices.Sorted(maps.Keys(view)) {
+		scanned := maps.Clone(stored)
+		for _, key := range slices.Sorted(maps.Keys(scanned)) {
 			write()
-			x.Found([]byte(key), 1, view[key])
+			x.Found([]byte(key), 1, scanned[key])
 		}
 		x.EndScan()
 		write()

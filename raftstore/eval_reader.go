@@ -21,8 +21,8 @@ type record struct {
 	Expires hlc.Timestamp
 }
 
-// view is the state that an evaluation reads: the engine at one sequence, with the overlay on top (rule A4).
-type view struct {
+// evalReader reads the state that an evaluation sees: the engine at one sequence, with the overlay on top (rule A4).
+type evalReader struct {
 	store   *Store
 	seq     ids.Seq
 	rows    rowsAt
@@ -36,9 +36,9 @@ type view struct {
 	expiredByClock bool
 }
 
-// storedView returns a view of the engine at a sequence, without pending writes.
-func (s *Store) storedView(seq ids.Seq) *view {
-	return &view{store: s, seq: seq, overlay: &overlay.Overlay{}}
+// storedReader returns a reader of the engine at a sequence, without pending writes.
+func (s *Store) storedReader(seq ids.Seq) *evalReader {
+	return &evalReader{store: s, seq: seq, overlay: &overlay.Overlay{}}
 }
 
 // expired reports whether a record with this expiry has expired at the entry's timestamp.
@@ -47,14 +47,14 @@ func (s *Store) storedView(seq ids.Seq) *view {
 // Whether a record has expired is decided against a timestamp in the log, not against a clock. If the expiry time lies
 // between the last entry and the clock, the leaseholder first writes an empty entry. A timestamp that is closed in memory
 // serves as well, because every later leader's clock is above it (rule C12). The followers' clocks need not be, so a
-// view that takes its timestamp from them (rule C13) can be older than a snapshot in which a record had expired.
+// read that takes its timestamp from them (rule C13) can be older than a snapshot in which a record had expired.
 //
 // Without it: a leader whose clock reads 1000 reports a record as expired. Its successor, whose clock reads 800,
 // returns it.
 //
 // Tests: TestC7ExpiryIsJudgedByTheLog, TestC7ReadCallsWaitForTheLog, TestC7SnapshotsJudgeByTheirTimestamp; TestNewest
 // in server; the simulation (ledger.go: checkExpiry).
-func (v *view) expired(expires hlc.Timestamp) bool {
+func (v *evalReader) expired(expires hlc.Timestamp) bool {
 	if expires == 0 || expires > v.at {
 		return false
 	}
@@ -63,7 +63,7 @@ func (v *view) expired(expires hlc.Timestamp) bool {
 }
 
 // get reads one key.
-func (v *view) get(key []byte) (record, bool, error) {
+func (v *evalReader) get(key []byte) (record, bool, error) {
 	if w, ok := v.overlay.Get(string(key)); ok {
 		rec, found := v.pending(w)
 		return rec, found, nil
@@ -76,7 +76,7 @@ func (v *view) get(key []byte) (record, bool, error) {
 }
 
 // pending returns the record that a write leaves, if it leaves one.
-func (v *view) pending(w overlay.Write) (record, bool) {
+func (v *evalReader) pending(w overlay.Write) (record, bool) {
 	if w.Delete || v.expired(w.Expires) {
 		return record{}, false
 	}
@@ -86,10 +86,12 @@ func (v *view) pending(w overlay.Write) (record, bool) {
 
 // scan calls f with every living record of span in key order until it returns false. Key and Value are
 // valid during the call only.
-func (v *view) scan(span keys.Span, f func(record) bool) error { return v.scanOrdered(span, false, f) }
+func (v *evalReader) scan(span keys.Span, f func(record) bool) error {
+	return v.scanOrdered(span, false, f)
+}
 
 // scanOrdered is scan in either direction.
-func (v *view) scanOrdered(span keys.Span, reverse bool, f func(record) bool) error {
+func (v *evalReader) scanOrdered(span keys.Span, reverse bool, f func(record) bool) error {
 	// NB: the iterator may skip records that have expired at v.logged, because every replica agrees on them. Records
 	// that expire between v.logged and v.at must be visited, so that expired notes them.
 	it := engine.NewLiveIterator(v.store.engine, engine.IterOptions{Span: storefmt.DataSpan(span), Seq: v.seq, Reverse: reverse}, v.logged, v.store.gaps)
@@ -149,7 +151,7 @@ const packedBytes = 64 << 10
 
 // scanPacked calls f with packed batches of the span's records, and leaves out the first strip bytes of each key. If f
 // returns false, last is the last key of the batch that it returned false for.
-func (v *view) scanPacked(span keys.Span, strip int, f func(batch []byte) bool) (last []byte, err error) {
+func (v *evalReader) scanPacked(span keys.Span, strip int, f func(batch []byte) bool) (last []byte, err error) {
 	var batch []byte
 	stopped := false
 	err = v.scan(span, func(r record) bool {
@@ -170,7 +172,7 @@ func (v *view) scanPacked(span keys.Span, strip int, f func(batch []byte) bool) 
 
 // writtenAt returns the timestamp of a key's living record; 0 if there is none. Unlike get it does not fill the row
 // cache, because the record is about to be replaced.
-func (v *view) writtenAt(key []byte) (hlc.Timestamp, error) {
+func (v *evalReader) writtenAt(key []byte) (hlc.Timestamp, error) {
 	if w, ok := v.overlay.Get(string(key)); ok {
 		if w.Delete || v.expired(w.Expires) {
 			return 0, nil
@@ -187,7 +189,7 @@ func (v *view) writtenAt(key []byte) (hlc.Timestamp, error) {
 }
 
 // stored returns the size of a key's value and its expiry, also if that has passed; zeros if there is no record.
-func (v *view) stored(key []byte) (size int, expires hlc.Timestamp, err error) {
+func (v *evalReader) stored(key []byte) (size int, expires hlc.Timestamp, err error) {
 	if w, ok := v.overlay.Get(string(key)); ok {
 		if w.Delete {
 			return 0, 0, nil
@@ -201,7 +203,7 @@ func (v *view) stored(key []byte) (size int, expires hlc.Timestamp, err error) {
 }
 
 // record reads a key record; nil if there is none.
-func (v *view) record(kind keyrecord.Kind, key, id []byte) (*keyrecord.Record, error) {
+func (v *evalReader) record(kind keyrecord.Kind, key, id []byte) (*keyrecord.Record, error) {
 	k := keyrecord.EncodeKey(kind, key, id)
 	if w, ok := v.overlay.GetRecord(string(k)); ok {
 		if w.Value == nil {
@@ -217,7 +219,7 @@ func (v *view) record(kind keyrecord.Kind, key, id []byte) (*keyrecord.Record, e
 }
 
 // records calls f with the key records of one kind that belong to keys in span, in order, until it returns false.
-func (v *view) records(kind keyrecord.Kind, span keys.Span, f func(*keyrecord.Record) bool) error {
+func (v *evalReader) records(kind keyrecord.Kind, span keys.Span, f func(*keyrecord.Record) bool) error {
 	span = keyrecord.KindSpan(kind, span)
 	it := v.store.engine.NewIterator(engine.IterOptions{Span: storefmt.RecordSpan(span), Seq: v.seq})
 	defer it.Close()

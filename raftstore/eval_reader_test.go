@@ -18,7 +18,7 @@ import (
 func TestAFailedScanDoesNotGoOnWithTheOverlay(t *testing.T) {
 	e := engine.NewMemory(engine.Limits{})
 	e.SetDiscard(2) // so that iterators at sequence 1 fail
-	v := view{store: &Store{engine: e, gaps: gapcache.New(gapcache.Options{})}, seq: 1, overlay: &overlay.Overlay{}}
+	v := evalReader{store: &Store{engine: e, gaps: gapcache.New(gapcache.Options{})}, seq: 1, overlay: &overlay.Overlay{}}
 	span, key := keys.Span{Start: []byte("a"), End: []byte("z")}, []byte("k")
 	v.overlay.Put(string(key), entry.DataWrite{Key: key}, 1, 1)
 	lock := keyrecord.Record{Kind: keyrecord.Lock, Key: key}

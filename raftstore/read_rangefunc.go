@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/raftstore/scancache"
 )
 
-// openView is a readView that outlives its request, for functions.
+// openReadPoint is a readPoint that outlives its request, for functions. It implements View.
 //
 // Rule I12: Function results depend only on the data at their timestamp.
 // The result of a read-only function or a range function at a timestamp depends only on its module, its arguments and
@@ -21,18 +21,19 @@ import (
 // Without it: a function reads one account, a transfer is applied, and the function reads the other. Its sum was never
 // true, and a second run at the same timestamp returns another one.
 //
-// Tests: TestD1AViewStaysAtItsSequence, TestC7SnapshotsJudgeByTheirTimestamp; the tests of udf.
-type openView struct {
-	*readView
+// Tests: TestD1AReadPointStaysAtItsSequence, TestC7SnapshotsJudgeByTheirTimestamp; the tests of udf.
+type openReadPoint struct {
+	*readPoint
 	once *sync.Once
 }
 
-func (o openView) Timestamp() hlc.Timestamp { return o.at }
+func (o openReadPoint) Timestamp() hlc.Timestamp { return o.at }
 
-// Close releases the view once, however often it is called. A second release would end the hold of another reader.
-func (o openView) Close() { o.once.Do(o.release) }
+// Close releases the read point once, however often it is called. A second release would end the hold of another
+// reader.
+func (o openReadPoint) Close() { o.once.Do(o.release) }
 
-func (o openView) Get(key []byte) ([]byte, bool, error) {
+func (o openReadPoint) Get(key []byte) ([]byte, bool, error) {
 	if !o.desc.Span.Contains(key) {
 		return nil, false, api.ErrNotOneGroup
 	}
@@ -46,7 +47,7 @@ func (o openView) Get(key []byte) ([]byte, bool, error) {
 	return rec.Data, true, nil
 }
 
-// Batch is a batch of records that a view passes to a callback.
+// Batch is a batch of records that a View passes to a callback.
 type Batch struct {
 	// Packed has the records. It is valid during the call only and must not be modified.
 	Packed  []byte
@@ -73,14 +74,14 @@ func (b *block) batch() Batch {
 	return Batch{Packed: b.Batch, Records: b.Records, Expires: b.Expires, Cached: b.cached, Bytes: len(b.Batch)}
 }
 
-func (o openView) Scan(span keys.Span, strip int, f func(Batch) bool) error {
+func (o openReadPoint) Scan(span keys.Span, strip int, f func(Batch) bool) error {
 	if err := o.covers(span); err != nil {
 		return err
 	}
 	return o.blocks(storefmt.DataSpan(span), 1+strip, func(b block) bool { return len(b.Batch) == 0 || f(b.batch()) })
 }
 
-func (o openView) covers(span keys.Span) error {
+func (o openReadPoint) covers(span keys.Span) error {
 	if !o.desc.Span.ContainsSpan(span) {
 		return &api.EpochMismatchError{Range: o.r.id, Routes: o.r.store.routesOf(o.desc)}
 	}
@@ -90,15 +91,15 @@ func (o openView) covers(span keys.Span) error {
 	return nil
 }
 
-// mergedAway returns the error for keys outside of the view's valid span.
-func (o openView) mergedAway() error {
+// mergedAway returns the error for keys outside of the read point's valid span.
+func (o openReadPoint) mergedAway() error {
 	return &api.TimestampUnavailableError{Timestamp: o.at, Oldest: o.r.oldestHere(), Reason: "it is older than what a merge has kept"}
 }
 
 // Result is what a function has made of the records of a piece.
 type Result = scancache.Result
 
-// Cells reads a span of a view in pieces of about 1 MiB, and remembers what a function has made of them. Later readers
+// Cells reads a span of a View in pieces of about 1 MiB, and remembers what a function has made of them. Later readers
 // find these results as long as nobody writes to the piece.
 //
 //	for cells.Next() {
@@ -112,7 +113,7 @@ type Result = scancache.Result
 //
 // It is not safe for concurrent use. The caller must close it.
 type Cells struct {
-	view    *readView
+	point   *readPoint
 	strip   int
 	rest    keys.Span // of engine keys, behind the current piece
 	cells   *scancache.Cells
@@ -127,11 +128,11 @@ type Cells struct {
 // Cells begins to read a span. Results are found and kept under a name: equal names must stand for functions that make
 // equal results of equal records. With an empty name nothing is remembered, and the span is one piece. The keys in
 // batches lack their first strip bytes.
-func (o openView) Cells(span keys.Span, strip int, name string) (*Cells, error) {
+func (o openReadPoint) Cells(span keys.Span, strip int, name string) (*Cells, error) {
 	if err := o.covers(span); err != nil {
 		return nil, err
 	}
-	c := &Cells{view: o.readView, strip: 1 + strip, rest: storefmt.DataSpan(span)}
+	c := &Cells{point: o.readPoint, strip: 1 + strip, rest: storefmt.DataSpan(span)}
 	c.cells = o.r.store.scans.BeginCells(c.rest, storefmt.DataSpan(o.desc.Span), name, o.seq, o.at)
 	o.r.store.yield()
 	return c, nil
@@ -144,7 +145,7 @@ func (c *Cells) Close() { c.cells.End() }
 func (c *Cells) Remembers() bool { return c.cells != nil }
 
 // Rule K6: A cell with a late write bypasses the cache.
-// If a view reads one of a cell's keys at a later sequence (rule T12), the cell is computed from its records and the
+// If a reader sees one of a cell's keys at a later sequence (rule T12), the cell is computed from its records and the
 // result is not cached.
 //
 // Without it: a sum includes half of a transfer. Rules K1 and K4 also prevent this, so no test fails if only this rule
@@ -159,7 +160,7 @@ func (c *Cells) Next() bool {
 	}
 	c.piece = c.cells.Next(c.rest)
 	known := keys.Span{Start: c.rest.Start, End: c.piece.KnownEnd}
-	if c.piece.Known = c.piece.Known && len(c.view.lateIn(known)) == 0; c.piece.Known { // rule K6
+	if c.piece.Known = c.piece.Known && len(c.point.lateIn(known)) == 0; c.piece.Known { // rule K6
 		c.piece.Span = known
 	}
 	c.end, c.rest.Start = c.piece.Span.End, c.piece.Span.End
@@ -186,7 +187,7 @@ func (c *Cells) Scan(f func(Batch) (more bool)) error {
 //
 // Tests: TestK3…, here and in scancache.
 func (c *Cells) scan(cache bool, f func(block) (more bool)) error {
-	return c.view.readBlocks(c.piece.Span, c.strip, cache, func(b block) bool {
+	return c.point.readBlocks(c.piece.Span, c.strip, cache, func(b block) bool {
 		c.end, c.rest.Start = b.end, b.end
 		c.bounds.Narrow(b.Bounds) // also those of a block without records (rule K3)
 		c.read.Records += b.Records
@@ -201,10 +202,10 @@ func (c *Cells) TooSmall() bool { return c.piece.TooSmall(c.read.Bytes) }
 // Keep remembers what the function has made of the records that Scan has read, if the cache has room and no write has
 // come in between. The caller must not change the value later.
 func (c *Cells) Keep(value []byte) {
-	if len(c.view.lateIn(keys.Span{Start: c.piece.Span.Start, End: c.end})) > 0 {
+	if len(c.point.lateIn(keys.Span{Start: c.piece.Span.Start, End: c.end})) > 0 {
 		return // other readers at this sequence don't have these writes (rule K6)
 	}
-	c.view.r.store.yield()
+	c.point.r.store.yield()
 	c.read.Value = value
 	c.cells.Keep(&c.piece, c.end, c.bounds, c.read)
 }

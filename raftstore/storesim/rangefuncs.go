@@ -11,10 +11,10 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-// scanViews has one store scan all its ranges at t, or at the newest data if t is 0, as range functions do: whatever
+// scanRanges has one store scan all its ranges at t, or at the newest data if t is 0, as range functions do: whatever
 // the role of its replicas, and from its scan cache where possible. The store may refuse a scan, but what it returns
 // must be the state at t. The client does not wait for it.
-func (cl *Client) scanViews(t hlc.Timestamp) {
+func (cl *Client) scanRanges(t hlc.Timestamp) {
 	n := cl.c.Nodes[cl.c.W.Rand.IntN(len(cl.c.Nodes))]
 	if !n.Up() {
 		return
@@ -24,29 +24,29 @@ func (cl *Client) scanViews(t hlc.Timestamp) {
 		if d == nil {
 			continue
 		}
-		cl.scanView(n, d, t, 10)
+		cl.scanRange(n, d, t, 10)
 	}
 }
 
-// scanView opens a number of views of a range, one after another. The later ones find what the earlier ones have left
+// scanRange opens a number of Views of a range, one after another. The later ones find what the earlier ones have left
 // in the cache, although there may have been writes in between.
-func (cl *Client) scanView(n *Node, d *topology.Descriptor, t hlc.Timestamp, times int) {
+func (cl *Client) scanRange(n *Node, d *topology.Descriptor, t hlc.Timestamp, times int) {
 	n.Store.OpenView(d.ID, d.Epoch.Bounds, keys.Span{}, t, func(v raftstore.View, err error) {
 		if err != nil {
 			return
 		}
-		if err := cl.checkView(v, d); err != nil {
+		if err := cl.checkScans(v, d); err != nil {
 			cl.c.violate(fmt.Errorf("client %d: a view of range %s on store %s: %w", cl.id, d.ID, n.ID, err))
 		}
 		v.Close()
 		if times > 1 && n.Up() {
-			cl.scanView(n, d, t, times-1)
+			cl.scanRange(n, d, t, times-1)
 		}
 	})
 }
 
-// checkView reads a part of a view as map functions do, and then as range functions do.
-func (cl *Client) checkView(v raftstore.View, d *topology.Descriptor) error {
+// checkScans reads a part of a View as map functions do, and then as range functions do.
+func (cl *Client) checkScans(v raftstore.View, d *topology.Descriptor) error {
 	span := d.Span.Intersect(everything())
 	var inside [][]byte
 	for _, key := range cl.allKeys() {
@@ -66,9 +66,9 @@ func (cl *Client) checkView(v raftstore.View, d *topology.Descriptor) error {
 		return nil
 	}
 	fold := func(v raftstore.View, span keys.Span) (map[string]snapshotRead, error) {
-		return foldView(v, span, func() bool { return cl.c.W.Chance(0.9) })
+		return readAsFold(v, span, func() bool { return cl.c.W.Chance(0.9) })
 	}
-	for _, read := range []func(raftstore.View, keys.Span) (map[string]snapshotRead, error){mapView, fold} {
+	for _, read := range []func(raftstore.View, keys.Span) (map[string]snapshotRead, error){readAsMap, fold} {
 		seen, err := read(v, span)
 		if err != nil {
 			return err
@@ -88,24 +88,24 @@ func (cl *Client) checkView(v raftstore.View, d *topology.Descriptor) error {
 	return nil
 }
 
-// viewReader collects the records that a view shows in a span. Each key must appear once and in order.
-type viewReader struct {
+// scanCollector collects the records that a View shows in a span. Each key must appear once and in order.
+type scanCollector struct {
 	span keys.Span
 	last []byte
 	seen map[string]snapshotRead
 }
 
-// mapView reads a span as map functions do.
-func mapView(v raftstore.View, span keys.Span) (map[string]snapshotRead, error) {
-	r := viewReader{span: span, seen: make(map[string]snapshotRead)}
+// readAsMap reads a span as map functions do.
+func readAsMap(v raftstore.View, span keys.Span) (map[string]snapshotRead, error) {
+	r := scanCollector{span: span, seen: make(map[string]snapshotRead)}
 	err := r.each(func(f func(raftstore.Batch) bool) error { return v.Scan(span, 0, f) }, func() bool { return true })
 	return r.seen, err
 }
 
-// foldView reads a span as range functions do, whose results the store remembers. Here they are the records themselves.
-// more says after each batch whether to read on in the same cell.
-func foldView(v raftstore.View, span keys.Span, more func() bool) (map[string]snapshotRead, error) {
-	r := viewReader{span: span, seen: make(map[string]snapshotRead)}
+// readAsFold reads a span as range functions do, whose results the store remembers. Here they are the records
+// themselves. more says after each batch whether to read on in the same cell.
+func readAsFold(v raftstore.View, span keys.Span, more func() bool) (map[string]snapshotRead, error) {
+	r := scanCollector{span: span, seen: make(map[string]snapshotRead)}
 	cells, err := v.Cells(span, 0, "records")
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func foldView(v raftstore.View, span keys.Span, more func() bool) (map[string]sn
 }
 
 // each adds the batches of a scan, until more returns false.
-func (r *viewReader) each(scan func(func(raftstore.Batch) bool) error, more func() bool) error {
+func (r *scanCollector) each(scan func(func(raftstore.Batch) bool) error, more func() bool) error {
 	var failed error
 	err := scan(func(b raftstore.Batch) bool {
 		failed = r.add(b)
@@ -146,7 +146,7 @@ func (r *viewReader) each(scan func(func(raftstore.Batch) bool) error, more func
 	return err
 }
 
-func (r *viewReader) add(b raftstore.Batch) error {
+func (r *scanCollector) add(b raftstore.Batch) error {
 	n := 0
 	p := packed.NewReader(b.Packed)
 	for ; p.Next(); n++ {
