@@ -18,15 +18,23 @@ import (
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
-// appModules returns the modules that a restore of a keyspace may need, as functions with the names APP:HASH. The restored
-// record of the deploy chooses among them. Only those with an active function have the time of their registration.
-func appModules(ctx context.Context, db *client.DB, app string, all []client.FunctionInfo, at ...client.ReadOption) (modules []function, _ error) {
+// appModules returns the modules that a restore of an app may need, as functions with the names APP:HASH. The restore
+// chooses among them by the deploy record that it has restored. Registered is set only for the modules that have an
+// active function.
+func appModules(
+	ctx context.Context, db *client.DB, app string, all []client.FunctionInfo, at ...client.ReadOption,
+) (modules []function, _ error) {
 	record, err := appclient.Read(ctx, db, app, at...)
-	if err == nil {
-		err = appclient.CheckGrants(ctx, db, app)
+	if err != nil {
+		return nil, err
 	}
+	if err := appclient.CheckGrants(ctx, db, app); err != nil {
+		return nil, err
+	}
+
 	for _, f := range all {
-		if err != nil || !strings.HasPrefix(f.Name, appfmt.Name(app, "")) || !f.Active && !f.Previous && f.Hash != record.Hash {
+		needed := f.Active || f.Previous || f.Hash == record.Hash
+		if !strings.HasPrefix(f.Name, appfmt.Name(app, "")) || !needed {
 			continue
 		}
 		i := slices.IndexFunc(modules, func(m function) bool { return m.Hash == f.Hash })
@@ -38,12 +46,14 @@ func appModules(ctx context.Context, db *client.DB, app string, all []client.Fun
 			modules[i].Registered = client.Timestamp(hlc.FromTime(f.Registered))
 		}
 	}
-	return modules, err
+	return modules, nil
 }
 
-// prepareApp registers the code of a filled keyspace, if that is an app, and pauses the queues of a copy. Restored tasks run
-// from the rename on, so the code is activated now, unless a live app has the name. Calls and tasks then wait for
-// activateApps.
+// prepareApp registers the code of a keyspace that has been filled, if the keyspace is an app. If the app is restored
+// under another name, it also pauses the app's queues.
+//
+// Restored tasks run as soon as the keyspace has its final name, so the code is activated here. The exception is an app
+// that replaces a live one: its calls and tasks wait until activateApps has activated the code.
 func (s *restorer) prepareApp(ctx context.Context, t *target) error {
 	if t.Elements != 1 {
 		return nil
@@ -51,37 +61,50 @@ func (s *restorer) prepareApp(ctx context.Context, t *target) error {
 	record, err := appclient.Read(ctx, s.db, t.filling)
 	if errors.Is(err, appclient.ErrNoApp) {
 		return nil
-	} else {
-		t.app = true
-		if err != nil {
-			return err
-		} else if s.version < uint32(version.Apps) {
-			return fmt.Errorf("an app needs cluster version %d: see locus upgrade", version.Apps)
-		}
 	}
+	t.app = true
+	if err != nil {
+		return err
+	}
+	if s.version < uint32(version.Apps) {
+		return fmt.Errorf("an app needs cluster version %d: see locus upgrade", version.Apps)
+	}
+
+	// Register the app's older modules first, because tasks may need functions that the deployed module lacks. An error
+	// does not end the loop: err keeps the first one, and is returned below.
+	activate := t.replaces == 0
 	byAge := func(a, b function) int { return cmp.Compare(a.Registered, b.Registered) }
 	for _, f := range slices.SortedFunc(slices.Values(s.manifest.Functions), byAge) {
 		switch {
 		case !strings.HasPrefix(f.Name, appfmt.Name(t.Name, "")):
-			// An app's modules have the names APP:HASH. A release that knows no apps saves them as APP:FUNCTION.
+			// The module is not this app's. Only the prefix tells, because an app's modules have the names APP:HASH,
+			// or APP:FUNCTION if they were saved by a release without apps.
 		case f.Hash == record.Hash:
 			t.code = &f
-		case f.Registered != 0 && f.Registered <= s.at: // it has functions that the code has lost, but tasks may need
-			err = cmp.Or(err, s.registerApp(ctx, t, f, t.replaces == 0))
+		case f.Registered != 0 && f.Registered <= s.at:
+			err = cmp.Or(err, s.registerApp(ctx, t, f, activate))
 		}
 	}
+
+	// Register the deployed module last, and record whether calls and tasks have to wait for its activation.
 	if t.code == nil {
-		s.done.Omitted = append(s.done.Omitted, Omission{Kind: "function", Keyspace: t.Name,
-			Reason: "the backup lacks the code that the app had at that time: run locus deploy --app " + t.name})
+		s.done.Omitted = append(s.done.Omitted, Omission{
+			Kind:     "function",
+			Keyspace: t.Name,
+			Reason:   "the backup lacks the code that the app had at that time: run locus deploy --app " + t.name,
+		})
 	} else if err == nil {
-		err = s.registerApp(ctx, t, *t.code, t.replaces == 0)
+		err = s.registerApp(ctx, t, *t.code, activate)
 	}
-	if waits := t.code != nil && t.replaces != 0; err == nil && waits != record.Restoring {
+	waits := t.code != nil && !activate
+	if err == nil && waits != record.Restoring {
 		err = appclient.SetRestoring(ctx, s.db, t.filling, waits)
 	}
 	if err != nil || !t.isAppCopy() {
 		return err
 	}
+
+	// Pause as many queues of the copy as possible, even after an error, and return the first error.
 	t.result.Paused = true
 	queues, _, err := inventory.Queues(ctx, s.db, inventory.Filter{Keyspace: t.filling, Limit: inventory.MaxListed})
 	for _, q := range queues {
@@ -90,16 +113,19 @@ func (s *restorer) prepareApp(ctx context.Context, t *target) error {
 	return err
 }
 
+// registerApp registers a module of the backup under the app's new name, and adds its functions to the result.
 func (s *restorer) registerApp(ctx context.Context, t *target, f function, activate bool) error {
 	module, err := s.repo.module(ctx, s.place, f)
 	if err != nil {
 		return err
 	}
+
 	var opts []client.RegisterOption
 	if !activate {
 		opts = append(opts, client.Inactive())
 	}
 	registered, err := s.db.RegisterApp(ctx, t.name, module, opts...)
+	// The result lists whatever was registered, even if there is an error.
 	for _, info := range registered {
 		s.done.Functions = append(s.done.Functions, info.Name)
 	}
@@ -121,7 +147,8 @@ func (s *restorer) activateApps(ctx context.Context) (failed error) {
 			err = appclient.SetRestoring(ctx, s.db, t.name, false)
 		}
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("app %s has its restored data, but not that code; restore or deploy it again: %w", t.name, err))
+			failed = errors.Join(failed, fmt.Errorf(
+				"app %s has its restored data, but not that code; restore or deploy it again: %w", t.name, err))
 		}
 	}
 	return failed
@@ -147,7 +174,8 @@ func (s *restorer) removeReplacedCode(ctx context.Context, t *target) error {
 // isAppCopy reports whether an app is restored under another name. t may be nil.
 func (t *target) isAppCopy() bool { return t != nil && t.app && t.name != t.Name }
 
-// inCopy returns the name that a function has in the copy of an app, or "" if it might act on the original.
+// inCopy returns the name that a function has in the copy of an app. It returns "" for a function that belongs neither
+// to the app nor to queues, because such a function might act on the original app.
 func (t *target) inCopy(function string) string {
 	if app, member, _ := appfmt.Split(function); app == t.Name {
 		return appfmt.Name(t.name, member)

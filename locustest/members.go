@@ -13,8 +13,8 @@ import (
 // Place is the region and the zone of a node, as in "locus start --region eu --zone a". Either may be empty.
 type Place struct{ Region, Zone string }
 
-// Places starts one node in each of the places, which may repeat. After it, [Nodes] can ask for more nodes, which take the
-// places in turn.
+// Places starts one node in each of the places, which may repeat. After it, [Nodes] can ask for more nodes, which take
+// the places in turn.
 func Places(places ...Place) Option {
 	return func(c *config) {
 		c.nodes = len(places)
@@ -26,7 +26,9 @@ func Places(places ...Place) Option {
 // The clients are near all nodes until [Cluster.MoveClients] is called.
 func RegionDelay(oneWay time.Duration) Option { return func(c *config) { c.regionDelay = oneWay } }
 
-// MoveClients puts all clients into a region, so that [RegionDelay] applies to their links to the nodes of other regions.
+// MoveClients puts all clients into a region, so that [RegionDelay] applies to their links to the nodes of other
+// regions.
+//
 // REQUIRES: the cluster runs in fake time.
 func (c *Cluster) MoveClients(region string) {
 	c.clientRegion = region
@@ -52,6 +54,7 @@ func (c *Cluster) AddNode(ctx context.Context, at Place) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	o := &n.Options
 	o.Functions = c.functions
 	o.Region = at.Region
@@ -64,12 +67,14 @@ func (c *Cluster) AddNode(ctx context.Context, at Place) (*Node, error) {
 	for _, change := range c.cfg.configure {
 		change(number, o)
 	}
+
 	if c.cfg.regionDelay != 0 {
 		c.ClientLink(n).Delay(c.delay(c.clientRegion, o.Region))
 		for _, other := range c.Nodes {
 			c.Link(n, other).Delay(c.delay(o.Region, other.Options.Region))
 		}
 	}
+
 	if err := n.start(ctx); err != nil {
 		return nil, fmt.Errorf("start node %d: %w", number, err)
 	}
@@ -77,14 +82,16 @@ func (c *Cluster) AddNode(ctx context.Context, at Place) (*Node, error) {
 	return n, nil
 }
 
-// RemoveNode decommissions a node, which may be stopped, waits until its replicas are elsewhere, and takes it out of Nodes.
-// It must not run at the same time as another method of the cluster.
+// RemoveNode decommissions a node, which may be stopped, waits until its replicas are elsewhere, and takes it out of
+// Nodes. It must not run at the same time as another method of the cluster.
 func (c *Cluster) RemoveNode(ctx context.Context, n *Node) error {
 	store := client.StoreID(n.StoreID())
 	if err := c.DB.DecommissionNode(ctx, store); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Hour) // in fake time, nothing else would end a wait in vain
+
+	// In fake time, nothing but this timeout would end the wait for a node that can't leave.
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
 	for {
 		s, err := c.DB.NodeStatus(ctx, store)

@@ -16,9 +16,11 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 )
 
-// rulesOf returns the placement rules of a range. A strict keyspace that was dropped keeps its rules until it is deleted.
+// rulesOf returns the placement rules of a range. A strict keyspace that was dropped keeps its rules until its data is
+// deleted.
 func (d *core) rulesOf(r *rangeState) locality.Rules {
-	switch id, _ := keys.KeyspaceOf(r.desc.Span.Start); {
+	id, _ := keys.KeyspaceOf(r.desc.Span.Start)
+	switch {
 	case r.id == ids.SystemRange || d.cat.own[id]:
 		return locality.RulesOf(d.cat.systemRules)
 	case d.cat.dropped[id].GetStrict():
@@ -27,8 +29,8 @@ func (d *core) rulesOf(r *rangeState) locality.Rules {
 	return locality.RulesOf(d.keyspaceOf(r))
 }
 
-// checkRules returns an error if the nodes can't keep what is new in a keyspace's rules. What was there before stays
-// allowed, so that a rule can be loosened while a zone is lost. For a new keyspace, old is nil.
+// checkRules returns an error if the nodes can't satisfy what is new in a keyspace's rules. What the old rules had
+// stays allowed, so that a rule can be loosened while a zone is lost. For a new keyspace, old is nil.
 func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 	if ks.Replicas > maxReplicas {
 		return &api.LimitError{What: "number of replicas", Limit: maxReplicas, Got: int64(ks.Replicas)}
@@ -36,14 +38,21 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 	was := locality.RulesOf(old)
 	rules := locality.RulesOf(ks)
 	nodes := d.cl.staying()
+
+	// Apart from a change of a user's keyspace that involves only zones, rules need the cluster version with regions,
+	// and the reports of the nodes.
 	if old == nil || IsOwn(ks.Name) || ks.Strict || ks.LeaseRegion != "" || len(ks.Regions) > 0 {
 		if err := cmp.Or(d.needVersion(version.Regions), d.nodesReported()); err != nil {
 			return err
 		}
 	}
+
+	// Rules that become strict are checked as if they were all new.
 	if rules.Strict && !was.Strict {
 		was = locality.Rules{}
 	}
+
+	// The regions and zones that the rules name must exist.
 	regions := level{"region", (*locuspb.NodeInfo).GetRegion}
 	zones := level{"zone", (*locuspb.NodeInfo).GetZone}
 	if err := cmp.Or(
@@ -52,41 +61,55 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 	); err != nil {
 		return err
 	}
+
+	// The rules must allow enough nodes, unless the change makes the shortage no worse. A majority of the replicas is
+	// enough for the strict keyspace of a restore.
 	replicas := d.replicasOf(ks)
 	hosts := len(allowedBy(nodes, rules))
-	switch looser := replicas <= d.replicasOf(old) && hosts >= len(allowedBy(nodes, was)); {
+	noWorse := replicas <= d.replicasOf(old) && hosts >= len(allowedBy(nodes, was))
+	enoughToRestore := ks.Strict && keys.ForRestores(ks.Name) && hosts >= quorum(replicas)
+	switch {
 	case rules.Strict && rules.Where() == "":
-		return invalid("keyspace %s would be strict without regions or zones: give --regions or --zones, or --strict=false", ks.Name)
+		return invalid(
+			"keyspace %s would be strict without regions or zones: give --regions or --zones, or --strict=false",
+			ks.Name)
 	case hosts > 0 && !canLead(nodes, rules) && canLead(nodes, was):
-		return invalid("keyspace %s would have its leases in %s, but no node there may have its replicas", ks.Name, rules.Lease)
-	case hosts >= replicas || looser, ks.Strict && keys.ForRestores(ks.Name) && hosts >= quorum(replicas):
+		return invalid("keyspace %s would have its leases in %s, but no node there may have its replicas",
+			ks.Name, rules.Lease)
+	case hosts >= replicas || noWorse || enoughToRestore:
 		return nil
 	case rules.Where() != "":
-		return invalid("keyspace %s would have %d replicas, and its %s have %s: add nodes, or give more %[3]s or fewer replicas",
+		return invalid(
+			"keyspace %s would have %d replicas, and its %s have %s: add nodes, or give more %[3]s or fewer replicas",
 			ks.Name, replicas, lowestLevel(ks), english.Plural(hosts, "node", ""))
 	}
-	return invalid("keyspace %s would have %d replicas, and the cluster has %s: add nodes first", ks.Name, replicas, english.Plural(hosts, "node", ""))
+	return invalid("keyspace %s would have %d replicas, and the cluster has %s: add nodes first",
+		ks.Name, replicas, english.Plural(hosts, "node", ""))
 }
 
-// level is one of the two kinds of labels that nodes have and rules name.
+// level is a kind of label that nodes have and rules name: the region or the zone.
 type level struct {
 	name  string
 	label func(*locuspb.NodeInfo) string
 }
 
-// check returns an error unless the labels for a keyspace's replicas and leases agree, and nodes have those that are not
-// accepted already.
+// check validates the labels of this level that a keyspace names for its replicas and for its leases. Some node must
+// have each label that is not in accepted, and the rules must allow replicas where they want the leases.
 func (l level) check(nodes []*node, keyspace string, replicas []string, lease string, accepted []string) error {
 	for i, label := range append(slices.Clone(replicas), lease) {
-		if label == "" && i == len(replicas) || label != "" && slices.Contains(accepted, label) {
+		noLeaseRule := label == "" && i == len(replicas)
+		isAccepted := label != "" && slices.Contains(accepted, label)
+		if noLeaseRule || isAccepted {
 			continue
 		}
 		if err := l.checkLabel(nodes, label); err != nil {
 			return err
 		}
 	}
+
 	if lease != "" && len(replicas) > 0 && !slices.Contains(replicas, lease) {
-		return invalid("keyspace %s would have its leases in %s %s, but replicas only in %s: alter --lease-%[2]s or --%[2]ss too",
+		return invalid(
+			"keyspace %s would have its leases in %s %s, but replicas only in %s: alter --lease-%[2]s or --%[2]ss too",
 			keyspace, l.name, lease, english.WordSeries(replicas, "and"))
 	}
 	return nil
@@ -103,12 +126,13 @@ func (l level) checkLabel(nodes []*node, label string) error {
 	}
 	slices.Sort(labels)
 	if !slices.Contains(labels, label) {
-		return invalid("no node is in %s %q: the %[1]ss are %[3]s", l.name, label, english.WordSeries(slices.Compact(labels), "and"))
+		return invalid("no node is in %s %q: the %[1]ss are %[3]s",
+			l.name, label, english.WordSeries(slices.Compact(labels), "and"))
 	}
 	return nil
 }
 
-// lowestLevel returns the word for what confines the replicas of a keyspace most narrowly.
+// lowestLevel names the narrowest level at which a keyspace's rules confine its replicas, for an error message.
 func lowestLevel(ks *locuspb.Keyspace) string {
 	if len(ks.Zones) > 0 {
 		return "zones"
@@ -118,12 +142,16 @@ func lowestLevel(ks *locuspb.Keyspace) string {
 
 // allowedBy returns the nodes on which the rules want replicas.
 func allowedBy(nodes []*node, rules locality.Rules) []*node {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !rules.Allows(locality.PlaceOf(n.info)) })
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool {
+		return !rules.Allows(locality.PlaceOf(n.info))
+	})
 }
 
-// canLead says whether the rules want both replicas and leases on one of the nodes.
+// canLead reports whether there is a node on which the rules want both replicas and leases.
 func canLead(nodes []*node, rules locality.Rules) bool {
-	return slices.ContainsFunc(allowedBy(nodes, rules), func(n *node) bool { return rules.Lease.Contains(locality.PlaceOf(n.info)) })
+	return slices.ContainsFunc(allowedBy(nodes, rules), func(n *node) bool {
+		return rules.Lease.Contains(locality.PlaceOf(n.info))
+	})
 }
 
 // Rule L46: The indexes of a table follow the rules of its records.
@@ -134,36 +162,47 @@ func canLead(nodes []*node, rules locality.Rules) bool {
 //
 // Tests: TestL46IndexesFollowTheirTable; in internal/suites/regions, TestStrictCreation.
 
-// inheritRules gives a new keyspace of indexes without rules those of its table. Restores of earlier releases give no
-// rules, so their temporary keyspace gets the strict ones of the keyspace that it is to replace.
+// inheritRules gives a new keyspace of indexes the rules of its table, unless it has rules of its own. The restores of
+// earlier releases pass no rules, so the temporary keyspace of a restore likewise inherits the rules of the keyspace
+// that it will replace, if those are strict.
 func (d *core) inheritRules(ks *locuspb.Keyspace) {
 	name, inherits := strings.CutSuffix(ks.Name, keys.IndexSuffix)
 	if rest, restoring := strings.CutPrefix(ks.Name, keys.RestoringPrefix); restoring {
 		_, name, _ = strings.Cut(rest, "-")
 		inherits = d.cat.spaces[name].GetStrict()
 	}
-	records := d.cat.spaces[name]
-	if rules := locality.RulesOf(records); inherits && !rules.IsZero() && locality.RulesOf(ks).IsZero() && d.cat.version.at >= version.Regions {
+
+	source := d.cat.spaces[name]
+	rules := locality.RulesOf(source)
+	if inherits && !rules.IsZero() && locality.RulesOf(ks).IsZero() && d.cat.version.at >= version.Regions {
 		rules.Apply(ks)
-		ks.Replicas = cmp.Or(ks.Replicas, records.Replicas)
+		ks.Replicas = cmp.Or(ks.Replicas, source.Replicas)
 	}
 }
 
-// withIndexes returns an altered keyspace, followed by that of its indexes if this has to change with it.
+// withIndexes returns the keyspaces to write when old is altered to ks: ks itself and, if it has to change too, the
+// keyspace of its indexes.
 func (d *core) withIndexes(old, ks *locuspb.Keyspace) ([]*locuspb.Keyspace, error) {
 	indexes := d.cat.spaces[ks.Name+keys.IndexSuffix]
 	was := locality.RulesOf(old)
 	rules := locality.RulesOf(ks)
-	theirs := locality.RulesOf(indexes)
-	follows := rules.Strict && !rules.Loosens(theirs) || theirs.IsZero() || theirs.Equal(was)
-	inStep := d.replicasOf(indexes) == d.replicasOf(old)
-	same := rules.Equal(was) && (rules.IsZero() || ks.Replicas == old.Replicas)
-	if indexes == nil || same || !follows || d.cat.version.at < version.Regions {
+	indexRules := locality.RulesOf(indexes)
+
+	// The indexes follow if they have no rules of their own. They also follow a strict table, unless they are strictly
+	// bound to another place.
+	bindsIndexes := rules.Strict && !rules.Loosens(indexRules)
+	follows := bindsIndexes || indexRules.IsZero() || indexRules.Equal(was)
+	unchanged := rules.Equal(was) && (rules.IsZero() || ks.Replicas == old.Replicas)
+	if indexes == nil || unchanged || !follows || d.cat.version.at < version.Regions {
 		return []*locuspb.Keyspace{ks}, checkBinding(ks, d.cat.spaces[keys.Partner(ks.Name)])
 	}
+
+	// Indexes with their own number of replicas keep it, unless the new rules allow too few nodes for that number.
 	next := proto.CloneOf(indexes)
 	rules.Apply(next)
-	if inStep || len(allowedBy(d.cl.staying(), rules)) < d.replicasOf(next) && rules.Where() != "" {
+	sameReplicas := d.replicasOf(indexes) == d.replicasOf(old)
+	tooFewNodes := len(allowedBy(d.cl.staying(), rules)) < d.replicasOf(next) && rules.Where() != ""
+	if sameReplicas || tooFewNodes {
 		next.Replicas = ks.Replicas
 	}
 	return []*locuspb.Keyspace{ks, next}, nil
@@ -178,22 +217,30 @@ func checkBinding(ks, partner *locuspb.Keyspace) error {
 		records = partner
 		indexes = ks
 	}
-	if rules := locality.RulesOf(records); indexes != nil && locality.RulesOf(indexes).Loosens(rules) {
-		return invalid("keyspace %s is strictly bound to %s, so keyspace %s, which has its indexes, must be too", records.Name, rules.Where(), indexes.Name)
+
+	rules := locality.RulesOf(records)
+	if indexes != nil && locality.RulesOf(indexes).Loosens(rules) {
+		return invalid("keyspace %s is strictly bound to %s, so keyspace %s, which has its indexes, must be too",
+			records.Name, rules.Where(), indexes.Name)
 	}
 	return nil
 }
 
 // keepRules gives a renamed keyspace without rules those of the keyspace that it replaces, which may be nil. It refuses
-// a rename, one of all, that would loosen a strict binding.
+// a rename that would loosen a strict binding. all has the renames that take effect together, including this one.
 func (d *core) keepRules(renamed, replaced *locuspb.Keyspace, all []*locuspb.RenameKeyspaceRequest) error {
-	switch was, rules := locality.RulesOf(replaced), locality.RulesOf(renamed); {
+	was := locality.RulesOf(replaced)
+	rules := locality.RulesOf(renamed)
+	switch {
 	case rules.Loosens(was):
-		return invalid("keyspace %s is strictly bound to %s, and %s, which would replace it, is not: alter one of them first",
+		return invalid(
+			"keyspace %s is strictly bound to %s, and %s, which would replace it, is not: alter one of them first",
 			replaced.Name, was.Where(), renamed.RenamedFrom)
 	case rules.IsZero():
 		was.Apply(renamed)
 	}
+
+	// The table's other keyspace may get its name from one of the other renames.
 	partner := keys.Partner(renamed.Name)
 	if i := slices.IndexFunc(all, func(r *locuspb.RenameKeyspaceRequest) bool { return r.To == partner }); i >= 0 {
 		partner = all[i].From

@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/placement/internal/slowness"
 )
 
-// findSlow compares the speeds of the nodes if that is due, and records a verdict that has changed.
+// findSlow compares the speeds of the nodes once a second, and records the verdict on a node if it has changed.
 //
 // Rule L49: A node counts as slow only once that is recorded.
 // The verdict is part of the store's record, so it outlasts the driver's term and a restart of the node.
@@ -24,6 +24,8 @@ func (d *core) findSlow(now time.Duration) {
 		return
 	}
 	d.speedsDue = now + time.Second
+
+	// Dead nodes are left out. A silent node counts, but its last measurements are too old to be compared.
 	var nodes []slowness.Node
 	for _, id := range d.cl.storeIDs() {
 		if n := d.cl.nodes[id]; n.silence(now) < d.o.SuspectAfter {
@@ -32,11 +34,13 @@ func (d *core) findSlow(now time.Duration) {
 			nodes = append(nodes, slowness.Node{Info: n.info})
 		}
 	}
+
 	if store, reason := d.speeds.Round(nodes); store != 0 {
 		d.recordSlow(d.cl.nodes[ids.StoreID(store)], reason)
 	}
 }
 
+// recordSlow writes a verdict to a store's record. An empty reason means that the node has recovered.
 func (d *core) recordSlow(n *node, reason string) {
 	var record *locuspb.NodeInfo
 	d.speedsDue = math.MaxInt64 // no round is due until the write has ended

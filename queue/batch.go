@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
-// PollBatch is Poll for up to limit jobs, which takes one command. It returns as soon as there is a job, with at most 256
-// of them, and fewer if they are large. With a limit above 1 it ignores an idempotency key, as AckBatch does.
+// PollBatch is like Poll, but claims up to limit jobs in one command. It returns as soon as there is a job. A batch has
+// at most 256 jobs, and fewer if they are large. With a limit above 1 it ignores an idempotency key, as AckBatch does.
 func (q *Queue) PollBatch(ctx context.Context, limit int, d time.Duration) ([]*Job, error) {
 	batched := *q
 	batched.extra = uint64(max(limit, 1) - 1)
@@ -23,7 +23,8 @@ func (q *Queue) PollBatch(ctx context.Context, limit int, d time.Duration) ([]*J
 	return job.batch, nil
 }
 
-// AckBatch acknowledges the deliveries that results of Receipt.Text name, and returns those that had already ended.
+// AckBatch acknowledges several deliveries. Each receipt is a result of Receipt.Text. It returns the receipts of the
+// deliveries that had already ended.
 func (q *Queue) AckBatch(ctx context.Context, receipts []string) (ended []string, _ error) {
 	return q.settleBatch(ctx, receipts, queuefmt.Request{Op: queuefmt.Ack})
 }
@@ -33,8 +34,9 @@ func (q *Queue) ExtendBatch(ctx context.Context, receipts []string, d time.Durat
 	return q.settleBatch(ctx, receipts, queuefmt.Request{Op: queuefmt.Extend, Millis: queuefmt.Millis(d)})
 }
 
+// settleBatch sends the request r for each receipt, and returns the receipts of the deliveries that had already ended.
 func (q *Queue) settleBatch(ctx context.Context, receipts []string, r queuefmt.Request) (ended []string, err error) {
-	for len(receipts) > 0 && err == nil { // a node of an earlier release handles one at a time
+	for len(receipts) > 0 {
 		var requests, responses []byte
 		for _, receipt := range receipts[:min(len(receipts), queuefmt.MaxBatch)] {
 			if r.ID, r.Token, err = queuefmt.ParseReceipt(receipt); err != nil {
@@ -42,27 +44,51 @@ func (q *Queue) settleBatch(ctx context.Context, receipts []string, r queuefmt.R
 			}
 			requests = append(requests, queuefmt.Encode(r, nil)...)
 		}
+
+		// Each response settles one receipt. A node of an earlier release handles only the first request of a call, so
+		// the receipts without a response are sent again.
 		responses, err = function.Call(idempotency.Without(ctx), q.ks.Group([]byte(q.keys)), requests)
-		for more := true; more; more, receipts = len(responses) > 0, receipts[1:] {
+		for {
 			var response queuefmt.Response
-			if response, responses, err = queueclient.Decode(responses, err); err == nil && !response.Found {
+			response, responses, err = queueclient.Decode(responses, err) // also translates the error of the call
+			if err != nil {
+				return ended, err
+			}
+			if !response.Found {
 				ended = append(ended, receipts[0])
+			}
+			receipts = receipts[1:]
+			if len(responses) == 0 {
+				break
 			}
 		}
 	}
-	return ended, err
+	return ended, nil
 }
 
-// jobsOf returns the first job that a claim has delivered, with all of them as its batch.
+// jobsOf decodes the jobs that a claim has delivered, and returns the first one, with all of them as its batch. r is
+// the first response. rest has its payload, followed by the response and the payload of each further job.
 func (q *Queue) jobsOf(r queuefmt.Response, rest []byte) (_ *Job, err error) {
 	var jobs []*Job
-	for size := len(rest) - int(r.Wait); err == nil; size = int(r.Wait) {
-		jobs = append(jobs, &Job{Receipt: Receipt{q.ref, r.ID.String(), r.Token}, Payload: rest[:size:size], Deliveries: int(r.Deliveries), q: q})
+	// In the first response, Wait is the length of all that follows its payload. In each further response, it is the
+	// length of that response's payload.
+	size := len(rest) - int(r.Wait)
+	for {
+		jobs = append(jobs, &Job{
+			Receipt:    Receipt{q.ref, r.ID.String(), r.Token},
+			Payload:    rest[:size:size],
+			Deliveries: int(r.Deliveries),
+			q:          q,
+		})
 		if size == len(rest) {
 			jobs[0].batch = jobs
 			return jobs[0], nil
 		}
+
 		r, rest, err = queuefmt.Decode[queuefmt.Response](rest[size:])
+		if err != nil {
+			return nil, err
+		}
+		size = int(r.Wait)
 	}
-	return nil, err
 }
