@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// Plan decides the next step of every range that needs one. It is pure: equal views give equal plans, and it keeps no
+// Plan decides the next step of every range that needs one. It is pure: equal inputs give equal plans, and it keeps no
 // state between calls. The purpose of a half-done change is read from the range itself (a learner beside enough voters
 // is a move), so another driver continues where this one stopped.
 //
@@ -61,7 +61,7 @@ func (p *planner) pause() string {
 	return ""
 }
 
-// planner is the state of one call of Plan. It names stores by their index in the view.
+// planner is the state of one call of Plan. It names stores by their index in the input.
 type planner struct {
 	lim     Limits
 	stores  []storeLoad
@@ -178,18 +178,18 @@ func newPlanner(v *View, lim Limits) *planner {
 	return p
 }
 
-// resolve fills r from its view. It appends the members to the arena, which saves an allocation per range, and returns
+// resolve fills r from its input. It appends the members to the arena, which saves an allocation per range, and returns
 // the arena.
-func (p *planner) resolve(r *plannedRange, view *RangeView, arena []member) []member {
+func (p *planner) resolve(r *plannedRange, input *RangeView, arena []member) []member {
 	*r = plannedRange{
-		RangeView: view, wanted: cmp.Or(view.Wanted, p.lim.Replicas), weight: weightOf(view.Work),
-		leader: p.at(view.Leader), adding: -1, victim: -1,
+		RangeView: input, wanted: cmp.Or(input.Wanted, p.lim.Replicas), weight: weightOf(input.Work),
+		leader: p.at(input.Leader), adding: -1, victim: -1,
 	}
 	for _, wantVoter := range []bool{true, false} {
 		from := len(arena)
-		for _, rep := range view.Desc.Replicas {
+		for _, rep := range input.Desc.Replicas {
 			if voter := rep.Role == topology.Voter || rep.Role == topology.VoterIncoming; voter == wantVoter {
-				arena = append(arena, p.member(view, rep))
+				arena = append(arena, p.member(input, rep))
 			}
 		}
 		part := arena[from:len(arena):len(arena)]
@@ -206,29 +206,29 @@ func (p *planner) resolve(r *plannedRange, view *RangeView, arena []member) []me
 	}
 	p.keepFounders(r)
 	p.preferLeaseZone(r)
-	r.free = r.leader >= 0 && p.stores[r.leader].State == Up && view.Pending == nil && !view.BackingOff && !view.Desc.Joint()
+	r.free = r.leader >= 0 && p.stores[r.leader].State == Up && input.Pending == nil && !input.BackingOff && !input.Desc.Joint()
 	return arena
 }
 
-func (p *planner) member(view *RangeView, rep topology.Replica) member {
-	m := member{Replica: rep, at: p.at(rep.Store), state: Suspect, leader: rep.Store == view.Leader}
+func (p *planner) member(input *RangeView, rep topology.Replica) member {
+	m := member{Replica: rep, at: p.at(rep.Store), state: Suspect, leader: rep.Store == input.Leader}
 	if m.at < 0 {
 		return m
 	}
 	s := &p.stores[m.at]
 	m.state = s.State
-	m.damaged = slices.Contains(view.Damaged, rep.ID)
-	m.going = m.state == Dead || s.Leaving || slices.Contains(view.ToRepair, rep.ID)
-	m.votes = m.state == Up && (m.leader || p.caughtUp(view, rep.ID))
-	s.ingesting = s.ingesting || !m.votes && view.Leader != 0 && view.Bytes > rangesize.Small
+	m.damaged = slices.Contains(input.Damaged, rep.ID)
+	m.going = m.state == Dead || s.Leaving || slices.Contains(input.ToRepair, rep.ID)
+	m.votes = m.state == Up && (m.leader || p.caughtUp(input, rep.ID))
+	s.ingesting = s.ingesting || !m.votes && input.Leader != 0 && input.Bytes > rangesize.Small
 	m.ready = m.votes && !m.damaged
-	m.kept = m.state != Dead && !m.damaged && slices.Contains(view.Kept, rep.ID)
+	m.kept = m.state != Dead && !m.damaged && slices.Contains(input.Kept, rep.ID)
 	m.mayLead = m.ready && s.takesLeases()
-	m.founder = m.ready && slices.Contains(view.Founders, rep.ID)
+	m.founder = m.ready && slices.Contains(input.Founders, rep.ID)
 	return m
 }
 
-// at is the index of a store, or -1 if the view does not have it. Such a store counts as suspect, because it is known
+// at is the index of a store, or -1 if the input does not have it. Such a store counts as suspect, because it is known
 // neither to be dead nor to be healthy.
 func (p *planner) at(id ids.StoreID) int {
 	if i, ok := p.index[id]; ok {

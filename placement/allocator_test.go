@@ -18,7 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 )
 
-// TestPlan runs the stories in testdata. Each has a view and the plan that results from it:
+// TestPlan runs the stories in testdata. Each has an input and the plan that results from it:
 //
 //	stores s1 s2 s3?          (s3? is suspect, s3x dead, s3% has a full disk, s3& is nearly full, s3@9 has a load of 9)
 //	r1 lead=s1: s1 s2 s3+     a range led by s1 with voters on s1 and s2 and a learner on s3
@@ -199,24 +199,24 @@ func parseID(t *testing.T, s, prefix string) uint64 {
 	return n
 }
 
-// TestPlanIsPure checks that equal views give equal plans, and that Plan does not change its view.
+// TestPlanIsPure checks that equal inputs give equal plans, and that Plan does not change its input.
 func TestPlanIsPure(t *testing.T) {
-	v := randomView(rand.New(rand.NewPCG(1, 2)), 200, 10)
+	v := randomInput(rand.New(rand.NewPCG(1, 2)), 200, 10)
 	before := fmt.Sprintf("%+v", v)
 	one, two := fmt.Sprint(Plan(v, Limits{})), fmt.Sprint(Plan(v, Limits{}))
 	if one != two {
-		t.Errorf("two plans of one view:\n%s\n%s", one, two)
+		t.Errorf("two plans of one input:\n%s\n%s", one, two)
 	}
 	if after := fmt.Sprintf("%+v", v); after != before {
-		t.Error("the view has changed")
+		t.Error("the input has changed")
 	}
 }
 
-// TestPlanBounds checks on random views that each range gets at most one operator and that the limits are kept.
+// TestPlanBounds checks on random inputs that each range gets at most one operator and that the limits are kept.
 func TestPlanBounds(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		v := randomView(rng, 1+rng.IntN(200), 1+rng.IntN(12))
+		v := randomInput(rng, 1+rng.IntN(200), 1+rng.IntN(12))
 		lim := Limits{FillsPerStore: 1, Moves: 3, Transfers: 5, Splits: 4}
 		seen := map[uint64]bool{}
 		filling := map[uint64]int{}
@@ -249,8 +249,8 @@ func TestPlanBounds(t *testing.T) {
 	}
 }
 
-// randomView is a cluster in a random state.
-func randomView(rng *rand.Rand, ranges, stores int) *View {
+// randomInput is a cluster in a random state.
+func randomInput(rng *rand.Rand, ranges, stores int) *View {
 	v := &View{Settled: true}
 	for i := range stores {
 		state := Up
@@ -284,8 +284,8 @@ func randomView(rng *rand.Rand, ranges, stores int) *View {
 	return v
 }
 
-// evenView is a large, healthy cluster with replicas placed at random.
-func evenView(ranges, stores int) *View {
+// evenInput is a large, healthy cluster with replicas placed at random.
+func evenInput(ranges, stores int) *View {
 	rng := rand.New(rand.NewPCG(9, 9))
 	v := &View{Settled: true}
 	for i := range stores {
@@ -309,7 +309,7 @@ func evenView(ranges, stores int) *View {
 func BenchmarkPlan(b *testing.B) {
 	for _, dead := range []int{0, 1, 10} {
 		b.Run(fmt.Sprintf("dead=%d", dead), func(b *testing.B) {
-			v := evenView(10_000, 100)
+			v := evenInput(10_000, 100)
 			for i := range dead {
 				v.Stores[i].State = Dead
 			}
@@ -323,7 +323,7 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// ledByTheFirst returns a view of six ranges on three stores, all led by the first.
+// ledByTheFirst returns a cluster with six ranges on three stores, all led by the first.
 func ledByTheFirst(stores ...StoreView) *View {
 	v := &View{Settled: true, Stores: stores}
 	for i := range 6 {
@@ -341,7 +341,7 @@ func ledByTheFirst(stores ...StoreView) *View {
 
 // TestANewStoreGetsLargeRanges: by count and cost alone it would get only the empty ranges, and none of the data.
 func TestANewStoreGetsLargeRanges(t *testing.T) {
-	v := evenView(40, 3)
+	v := evenInput(40, 3)
 	for i := range v.Ranges {
 		v.Ranges[i].Bytes = 0
 		if i >= 38 {

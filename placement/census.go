@@ -55,7 +55,7 @@ func (d *core) factsOf(now time.Duration, id ids.StoreID) storeFacts {
 	if n == nil {
 		return storeFacts{StoreView: StoreView{ID: id, State: Dead}}
 	}
-	f := storeFacts{d.storeView(n), n.state == Up && n.silence(now) >= d.o.reportWait(), n.priorSilence >= d.o.SuspectAfter}
+	f := storeFacts{d.storeInput(n), n.state == Up && n.silence(now) >= d.o.reportWait(), n.priorSilence >= d.o.SuspectAfter}
 	f.Capacity = 0
 	f.Available = 0
 	f.MinFree = 0
@@ -80,7 +80,7 @@ func (d *core) checkStores(now time.Duration) {
 	if same {
 		return
 	}
-	stores := d.storeViews()
+	stores := d.storeInputs()
 	for i := range stores {
 		if c.stores[stores[i].ID].late { // it may have been stopped a moment ago
 			stores[i].State = Suspect
@@ -186,8 +186,8 @@ func (d *core) listingOf(now time.Duration, r *rangeState) listing {
 		l.addIf(used, listMissed, 0)
 		return l
 	}
-	view, p := d.rangeView(now, r), &plannedRange{}
-	d.census.judge.resolve(p, &view, make([]member, 0, len(r.desc.Replicas)))
+	input, p := d.rangeInput(now, r), &plannedRange{}
+	d.census.judge.resolve(p, &input, make([]member, 0, len(r.desc.Replicas)))
 	l.weight = p.weight
 	for _, rep := range r.desc.Replicas {
 		l.addIf(r.source == reported, listReplicas, int64(rep.Store))

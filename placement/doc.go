@@ -10,7 +10,7 @@
 //
 //	        heartbeats: ranges led, progress of their replicas, replicas held
 //	nodes ------------------------------------------------------> cluster (the map of this term)
-//	  ^                                                              | view (a value)
+//	  ^                                                              | input (a value)
 //	  |   map, operators, gone replicas                              v
 //	  +----------------------------------------------- core <----- Plan (the allocator, pure)
 //	                                                     |

@@ -189,7 +189,7 @@ func (d *core) explainRange(id ids.RangeID) (*locuspb.ExplainRangeResponse, erro
 		return nil, d.unknownRange(id)
 	}
 	d.recount(now)
-	e := Explain(d.view(now, r), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == id })[0]
+	e := Explain(d.planInput(now, r), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == id })[0]
 	if e.Next == "" && e.Waits == "" {
 		e.Next, e.Waits = d.explainUnpaired(r)
 	}

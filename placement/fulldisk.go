@@ -83,7 +83,7 @@ func (d *core) describeDisks(s *locuspb.StatusResponse) {
 	if len(s.NearlyFull) == 0 && s.Underreplicated == 0 {
 		return
 	}
-	p := newPlanner(d.view(d.o.Now()), d.o.Limits)
+	p := newPlanner(d.planInput(d.o.Now()), d.o.Limits)
 	s.Full = d.fullStores(p, s.NearlyFull)
 	s.WithoutRoom = p.withoutRoom()
 	s.NodesNeeded = uint64(p.nodesNeeded())

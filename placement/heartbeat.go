@@ -216,7 +216,7 @@ func (d *core) wantedOfSystem(r *rangeState) int {
 	size := &plannedRange{RangeView: &RangeView{Bytes: r.bytes}}
 	var places []locality.Place
 	for _, n := range allowedBy(d.cl.staying(), d.rulesOf(r)) {
-		store := storeLoad{StoreView: d.storeView(n)}
+		store := storeLoad{StoreView: d.storeInput(n)}
 		if _, has := r.desc.On(n.id); has || !store.NotReady && store.keepsFree(size, repairMargin) {
 			places = append(places, store.place())
 		}

@@ -49,9 +49,9 @@ func TestWhichRangesMerge(t *testing.T) {
 		c.change(right)
 		b.beat(1, 1, all...)
 		b.core.cat.byID[1].Merge = uint32(c.policy)
-		require.Empty(t, Plan(b.core.view(0), Limits{}), "the cluster version is too low")
+		require.Empty(t, Plan(b.core.planInput(0), Limits{}), "the cluster version is too low")
 		b.core.cat.version.at = version.Merges
-		require.Len(t, Plan(b.core.view(0), Limits{}), c.merges, name)
+		require.Len(t, Plan(b.core.planInput(0), Limits{}), c.merges, name)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestL28LargeMergesNeedManyRanges(t *testing.T) {
 		b.core.cat.byID[1].Merge = uint32(api.MergeOn)
 		b.core.cat.version.at = c.at
 		b.core.o.Limits.LargeRangeBytes = c.large
-		require.Len(t, Plan(b.core.view(0), b.core.o.Limits), c.merges, name)
+		require.Len(t, Plan(b.core.planInput(0), b.core.o.Limits), c.merges, name)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestEndedRangesAreForgotten(t *testing.T) {
 
 // Balancing keeps the last founder of a range for 11 minutes. That must not hold up a merge.
 func TestAFounderMovesForAMerge(t *testing.T) {
-	view := func(m *locuspb.RangeReport) RangeView {
+	cold := func(m *locuspb.RangeReport) RangeView {
 		d, err := api.DescriptorFromProto(m.Descriptor_)
 		require.NoError(t, err)
 		v := RangeView{Desc: d, Leader: 1, Cold: true}
@@ -148,7 +148,7 @@ func TestAFounderMovesForAMerge(t *testing.T) {
 		}
 		return v
 	}
-	left, right := view(report(2, defaultSpan, 1, 1, 5, 1, 2, 3)), view(report(9, keys.KeyspaceSpan(2), 1, 1, 5, 1, 2, 3, 4))
+	left, right := cold(report(2, defaultSpan, 1, 1, 5, 1, 2, 3)), cold(report(9, keys.KeyspaceSpan(2), 1, 1, 5, 1, 2, 3, 4))
 	left.Right.Range, right.Founders = 9, append(right.Founders, 4)
 	ops := Plan(&View{Stores: []StoreView{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}}, Ranges: []RangeView{left, right}}, Limits{})
 	require.Len(t, ops, 1)
@@ -163,9 +163,9 @@ func TestRangesDoNotMergeDuringARestore(t *testing.T) {
 	b.core.cat.version.at = version.Merges
 	ks := b.core.cat.byID[1]
 	ks.Merge, ks.Name = uint32(api.MergeOn), keys.RestoringPrefix+"orders"
-	require.Empty(t, Plan(b.core.view(0), Limits{}))
+	require.Empty(t, Plan(b.core.planInput(0), Limits{}))
 	ks.Name = "orders"
-	require.Len(t, Plan(b.core.view(0), Limits{}), 1)
+	require.Len(t, Plan(b.core.planInput(0), Limits{}), 1)
 }
 
 func TestExplainNamesWhatAMergeWaitsFor(t *testing.T) {

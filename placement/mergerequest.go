@@ -83,7 +83,7 @@ func (d *core) requestMerge(req *locuspb.MergeRangeRequest) (*locuspb.MergeRange
 	left.merge.requestedUntil = now + mergeRequestLife
 	d.replan = true
 	d.cl.touch(left)
-	e := Explain(d.view(now, left), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == left.id })[0]
+	e := Explain(d.planInput(now, left), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == left.id })[0]
 	return &locuspb.MergeRangeResponse{Right: right.wire, Waits: e.Waits}, nil
 }
 

@@ -19,7 +19,7 @@ const (
 // describeMovement adds to a status which steps are under way and which wait. It covers only the ranges of the next
 // plan, whose number is bounded (rule L36).
 func (d *core) describeMovement(s *locuspb.StatusResponse) {
-	v := d.view(d.o.Now())
+	v := d.planInput(d.o.Now())
 	m := &locuspb.Movement{Sampled: len(v.Ranges) < len(d.cl.ranges)}
 	for _, e := range Explain(v, d.o.Limits, func(*RangeView) bool { return true }) {
 		r := d.cl.ranges[e.Range]

@@ -69,11 +69,11 @@ func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse) {
 		}
 	}
 	for _, r := range atRisk.from(0, d.batch) {
-		view := d.rangeView(now, r)
-		if former := r.formerView(now, &view); former != nil && p.losesMajority(former, id) == "" {
+		input := d.rangeInput(now, r)
+		if former := r.formerInput(now, &input); former != nil && p.losesMajority(former, id) == "" {
 			s.UnsafeRanges--
 		} else {
-			s.Unsafe = addObstacle(s.Unsafe, r.id, p.losesMajority(&view, id))
+			s.Unsafe = addObstacle(s.Unsafe, r.id, p.losesMajority(&input, id))
 		}
 	}
 	if s.UnsafeRanges > 0 && len(s.Unsafe) == 0 {
@@ -104,8 +104,8 @@ func (r *rangeState) keepReport(now time.Duration) {
 	}
 }
 
-// formerView returns a range as it was before its lease moved, if that was a moment ago, or else nil.
-func (r *rangeState) formerView(now time.Duration, v *RangeView) *RangeView {
+// formerInput returns a range as it was before its lease moved, if that was a moment ago, or else nil.
+func (r *rangeState) formerInput(now time.Duration, v *RangeView) *RangeView {
 	if now >= r.former.until {
 		return nil
 	}
@@ -150,9 +150,10 @@ func (p *planner) whyNoHelp(r *RangeView, rep topology.Replica) string {
 	return ""
 }
 
-// describeWaits says why replicas don't leave the store at present. The ranges that the view leaves out wait for their turn.
+// describeWaits says why replicas don't leave the store at present. The ranges that the input leaves out wait for
+// their turn.
 func (d *core) describeWaits(now time.Duration, s *locuspb.NodeStatusResponse, n *node) {
-	v := d.view(now, slices.Concat(d.cl.listOf(listReplicas, n.id).from(0, d.batch), d.cl.listOf(listRemembered, n.id).from(0, d.batch))...)
+	v := d.planInput(now, slices.Concat(d.cl.listOf(listReplicas, n.id).from(0, d.batch), d.cl.listOf(listRemembered, n.id).from(0, d.batch))...)
 	s.WaitingRanges = uint64(v.outside[n.id].replicas)
 	explanations := Explain(v, d.o.Limits, func(r *RangeView) bool {
 		_, has := r.Desc.On(n.id)

@@ -222,7 +222,7 @@ func (d *core) idle(now time.Duration, r *rangeState) bool {
 	return r.op == nil && now >= r.backoffUntil && d.cl.leaseholder(r) != 0 && !r.desc.Joint()
 }
 
-func (d *core) storeView(n *node) StoreView {
+func (d *core) storeInput(n *node) StoreView {
 	return StoreView{
 		ID: n.id, State: n.state, Region: n.info.Region, Zone: n.info.Zone, Draining: n.info.Draining, Leaving: n.leaving,
 		Capacity: n.info.CapacityBytes, Available: n.info.AvailableBytes, NearlyFull: n.info.NearlyFull,
@@ -233,10 +233,10 @@ func (d *core) storeView(n *node) StoreView {
 	}
 }
 
-func (d *core) storeViews() (out []StoreView) {
+func (d *core) storeInputs() (out []StoreView) {
 	for _, id := range slices.Sorted(maps.Keys(d.cat.stores)) {
 		if n := d.cl.nodes[id]; n != nil {
-			out = append(out, d.storeView(n))
+			out = append(out, d.storeInput(n))
 		} else { // it has left, but a deposed driver may have placed a learner there
 			out = append(out, StoreView{ID: id, State: Dead})
 		}
@@ -244,8 +244,8 @@ func (d *core) storeViews() (out []StoreView) {
 	return out
 }
 
-// rangeView describes a range, but for its neighbour.
-func (d *core) rangeView(now time.Duration, r *rangeState) RangeView {
+// rangeInput describes a range, but for its neighbour.
+func (d *core) rangeInput(now time.Duration, r *rangeState) RangeView {
 	rules := d.rulesOf(r)
 	v := RangeView{
 		Desc: r.desc, Leader: d.cl.leaseholder(r), Applied: r.applied, Progress: r.progress, Bytes: r.bytes, Work: r.weigh(now),
@@ -330,7 +330,7 @@ func (d *core) plan(now time.Duration) {
 	d.recount(now)
 	w := d.window(now)
 	d.pass(now, w)
-	p := newPlanner(d.viewOf(now, w), d.o.Limits)
+	p := newPlanner(d.planInputOf(now, w), d.o.Limits)
 	p.plan()
 	for i := range p.ranges {
 		if r := &p.ranges[i]; r.queued {

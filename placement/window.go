@@ -10,10 +10,10 @@ import (
 )
 
 // Rule L36: A plan has a bounded number of ranges, and the loads of all.
-// Its view has the ranges whose replicas or lease are being changed, which the limits on operators bound. It has a batch
-// of those that have changed or wait for their turn, and a sample of each list of ranges that may need something, from
-// where the last sample ended. The other ranges enter as sums by store. So each move is judged by the same loads as in
-// a view of all ranges, and balancing terminates for the same reason.
+// The planner's input has the ranges whose replicas or lease are being changed, which the limits on operators bound. It
+// has a batch of those that have changed or wait for their turn, and a sample of each list of ranges that may need
+// something, from where the last sample ended. The other ranges enter as sums by store. So each move is judged by the
+// same loads as in a plan of all ranges, and balancing terminates for the same reason.
 //
 // Without it: an idle driver with 10,000 ranges plans all of them every second. Or balancing evens out each sample, and
 // never ends.
@@ -30,7 +30,7 @@ func (c *cluster) planSoon(r *rangeState) {
 	}
 }
 
-// window is the ranges of one view.
+// window is the ranges of one plan.
 type window struct {
 	ranges map[ids.RangeID]*rangeState
 	// partners are there only to be merged with a neighbour. Their other neighbour may be missing, so that the planner
@@ -100,19 +100,19 @@ func (d *core) pass(now time.Duration, w window) {
 	}
 }
 
-// view is the input of the next plan, with the given ranges added.
-func (d *core) view(now time.Duration, also ...*rangeState) *View {
-	return d.viewOf(now, d.window(now, also...))
+// planInput returns the input of the next plan, with the given ranges added.
+func (d *core) planInput(now time.Duration, also ...*rangeState) *View {
+	return d.planInputOf(now, d.window(now, also...))
 }
 
-// outsideLoad is what the ranges that a view leaves out put on a store.
+// outsideLoad is what the ranges that the planner's input leaves out put on a store.
 type outsideLoad struct {
 	replicas, leases, weight int
 	bytes                    int64
 }
 
-func (d *core) viewOf(now time.Duration, w window) *View {
-	v := &View{Settled: d.settled(now), Stores: d.storeViews(), Ranges: make([]RangeView, len(w.ranges)), outside: map[ids.StoreID]outsideLoad{}}
+func (d *core) planInputOf(now time.Duration, w window) *View {
+	v := &View{Settled: d.settled(now), Stores: d.storeInputs(), Ranges: make([]RangeView, len(w.ranges)), outside: map[ids.StoreID]outsideLoad{}}
 	add := func(key listKey, n, weight int, bytes int64) {
 		load := v.outside[ids.StoreID(key.of)]
 		switch key.kind {
@@ -132,7 +132,7 @@ func (d *core) viewOf(now time.Duration, w window) *View {
 	}
 	for i, id := range slices.Sorted(maps.Keys(w.ranges)) {
 		r := w.ranges[id]
-		v.Ranges[i] = d.rangeView(now, r)
+		v.Ranges[i] = d.rangeInput(now, r)
 		v.Ranges[i].Right = d.neighbourOf(now, r)
 		v.Ranges[i].MoveCooldown = w.partners[id]
 		for _, key := range r.listed.in {

@@ -732,7 +732,7 @@ func (w *world) sortedRanges() []*simRange {
 // checkOperator checks the rules for every operator against the true state of the simulated cluster.
 func (w *world) checkOperator(by *Driver, op *locuspb.Operator) {
 	if by != w.driver {
-		return // a deposed driver's view may be outdated; ranges refuse its operators by their epochs
+		return // what a deposed driver knows may be outdated; ranges refuse its operators by their epochs
 	}
 	w.note("plan %v", op)
 	w.lastPlan = w.now

@@ -100,7 +100,7 @@ func TestL11NoiseMovesNothing(t *testing.T) {
 					used *= noise()
 				}
 				meters[i].Add(time.Duration(used), tick)
-				w.view.Ranges[i].Work = meters[i].Reported()
+				w.input.Ranges[i].Work = meters[i].Reported()
 			}
 			for at%max(tick, 10*time.Second) == 0 && w.advance() {
 			}

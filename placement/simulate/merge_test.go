@@ -25,7 +25,7 @@ func TestEmptiedRangesMerge(t *testing.T) {
 		c := even(t, rand.New(rand.NewPCG(1, 2)), stores, testflag.Size(300, 1000))
 		shrink(c, 0)
 		w := settle(t, c)
-		require.Len(t, w.view.Ranges, 1)
+		require.Len(t, w.input.Ranges, 1)
 		require.LessOrEqual(t, w.result.Copies, 3*w.result.Merges, "a merge moves each replica of one range at most once")
 		t.Logf("%d stores: %d merges and %d copies in %s", stores, w.result.Merges, w.result.Copies, w.result.Time)
 	}
@@ -48,7 +48,7 @@ func TestMergesEndAtAQuarterOfTheSplitSize(t *testing.T) {
 		}
 		shrink(c, 5<<20)
 		w := settle(t, c)
-		for _, r := range w.view.Ranges {
+		for _, r := range w.input.Ranges {
 			require.Less(t, r.Bytes, uint64(24<<20))
 			require.Len(t, r.Desc.Replicas, replicas)
 			if right := w.ranges[r.Right.Range]; right != nil {

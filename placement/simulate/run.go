@@ -62,15 +62,15 @@ func Run(ctx context.Context, c *Cluster, rate uint64) (Result, error) {
 		w.result.Stores = append(w.result.Stores, StoreResult{c.Stores[i], before[i], after})
 	}
 	all := func(*placement.RangeView) bool { return true }
-	w.result.Unmet = slices.DeleteFunc(placement.Explain(&w.view, placement.Limits{}, all), func(e placement.Explanation) bool { return e.Fault == "" })
+	w.result.Unmet = slices.DeleteFunc(placement.Explain(&w.input, placement.Limits{}, all), func(e placement.Explanation) bool { return e.Fault == "" })
 	return w.result, nil
 }
 
-// world is a simulated cluster. Its state is the planner's view.
+// world is a simulated cluster. Its state is the planner's input.
 type world struct {
-	view    placement.View
+	input   placement.View
 	rate    float64
-	stores  map[ids.StoreID]int // indexes in the view
+	stores  map[ids.StoreID]int // indexes in the input
 	ranges  map[ids.RangeID]*placement.RangeView
 	now     time.Duration
 	copies  []*copying
@@ -93,7 +93,7 @@ type cooldown struct {
 
 func newWorld(c *Cluster, rate uint64) *world {
 	w := &world{rate: float64(rate), stores: map[ids.StoreID]int{}, ranges: map[ids.RangeID]*placement.RangeView{}}
-	w.view = placement.View{Settled: true, Ranges: make([]placement.RangeView, len(c.Ranges))}
+	w.input = placement.View{Settled: true, Ranges: make([]placement.RangeView, len(c.Ranges))}
 	staying := 0
 	for i, s := range c.Stores {
 		// The limit is the default of a node with a large disk.
@@ -110,10 +110,10 @@ func newWorld(c *Cluster, rate uint64) *world {
 		} else if !s.Leaving {
 			staying++
 		}
-		w.stores[s.ID], w.view.Stores = i, append(w.view.Stores, v)
+		w.stores[s.ID], w.input.Stores = i, append(w.input.Stores, v)
 	}
 	for i, r := range c.Ranges {
-		v := &w.view.Ranges[i]
+		v := &w.input.Ranges[i]
 		*v = placement.RangeView{
 			Desc: &topology.Descriptor{ID: r.ID, NextReplica: 1}, Applied: applied, Bytes: r.Bytes, Work: r.Work,
 			Wanted: w.wanted(r, staying), Zones: r.Zones, LeaseZone: r.LeaseZone, LeaseCooldown: r.ID == ids.SystemRange,
@@ -128,7 +128,7 @@ func newWorld(c *Cluster, rate uint64) *world {
 	return w
 }
 
-func (w *world) store(id ids.StoreID) *placement.StoreView { return &w.view.Stores[w.stores[id]] }
+func (w *world) store(id ids.StoreID) *placement.StoreView { return &w.input.Stores[w.stores[id]] }
 
 func (w *world) wanted(r Range, staying int) int {
 	switch {
@@ -164,7 +164,7 @@ func addReplica(r *placement.RangeView, store ids.StoreID, role topology.Role, m
 
 // advance executes one plan, and lets time pass until the next one may differ. It returns false if that is never.
 func (w *world) advance() bool {
-	ops := placement.Plan(&w.view, placement.Limits{})
+	ops := placement.Plan(&w.input, placement.Limits{})
 	for _, op := range ops {
 		w.execute(op)
 	}
@@ -209,16 +209,16 @@ func (w *world) execute(op *locuspb.Operator) {
 	}
 }
 
-// merge extends a range by its right neighbour, and removes that from the view.
+// merge extends a range by its right neighbour, and removes that from the input.
 func (w *world) merge(left, right *placement.RangeView) {
 	left.Bytes = left.Bytes + right.Bytes
 	left.Work = left.Work + right.Work
 	left.Right = right.Right
 	w.result.Merges++
 	w.cooling = slices.DeleteFunc(w.cooling, func(c cooldown) bool { return c.id == right.Desc.ID })
-	last := len(w.view.Ranges) - 1
+	last := len(w.input.Ranges) - 1
 	ended := right.Desc.ID
-	*right, w.view.Ranges = w.view.Ranges[last], w.view.Ranges[:last]
+	*right, w.input.Ranges = w.input.Ranges[last], w.input.Ranges[:last]
 	w.ranges[right.Desc.ID] = right
 	delete(w.ranges, ended)
 }
@@ -283,11 +283,11 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// shares returns what each store has, in the order of the view.
+// shares returns what each store has, in the order of the input.
 func (w *world) shares() []Share {
-	out := make([]Share, len(w.view.Stores))
-	for i := range w.view.Ranges {
-		r := &w.view.Ranges[i]
+	out := make([]Share, len(w.input.Stores))
+	for i := range w.input.Ranges {
+		r := &w.input.Ranges[i]
 		for _, rep := range r.Desc.Replicas {
 			s := &out[w.stores[rep.Store]]
 			s.Replicas, s.Bytes = s.Replicas+1, s.Bytes+r.Bytes

@@ -50,9 +50,9 @@ func settle(t testing.TB, c *Cluster) *world {
 	require.NoError(t, c.Validate())
 	w := newWorld(c, DefaultRate)
 	for plans := 0; w.advance(); plans++ {
-		require.Less(t, plans, 20*len(c.Ranges)+1000, "moves don't end: %v", placement.Plan(&w.view, placement.Limits{}))
+		require.Less(t, plans, 20*len(c.Ranges)+1000, "moves don't end: %v", placement.Plan(&w.input, placement.Limits{}))
 	}
-	for i, v := range w.view.Ranges {
+	for i, v := range w.input.Ranges {
 		r := &c.Ranges[i]
 		r.Leader, r.Voters = v.Leader, nil
 		for _, rep := range v.Desc.Replicas {
@@ -263,7 +263,7 @@ func BenchmarkPlan(b *testing.B) {
 			w := newWorld(c, DefaultRate)
 			b.ReportAllocs()
 			for b.Loop() {
-				placement.Plan(&w.view, placement.Limits{})
+				placement.Plan(&w.input, placement.Limits{})
 			}
 		})
 	}

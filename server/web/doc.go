@@ -2,7 +2,7 @@
 // jobs, a key browser and a query box.
 //
 //	browser ──GET /──────────────▶ page/ as one document (document.go)
-//	        ──GET /cluster.json──▶ Page ──▶ the last answer, packed (view.go, ranges.go)
+//	        ──GET /cluster.json──▶ Page ──▶ the last answer, packed (state.go, ranges.go)
 //	                                 └─ asks the cluster, as any client does, at most every two seconds
 //	        ──GET /history.json──▶ the samples of all nodes (history.go)
 //	        ──GET /readable.json─▶ the keyspaces and prefixes to suggest (readable.go)

@@ -153,7 +153,7 @@ func (p *Page) ask() {
 	a := &answer{at: time.Now(), rest: rest}
 	db, err := p.open(ctx)
 	if err == nil {
-		var v *view
+		var v *clusterState
 		if v, err = question(ctx, db, &p.sides); err == nil {
 			v.Store = uint64(p.store)
 			a.rest += time.Duration(v.Ranges) * time.Second / restRanges
@@ -169,7 +169,7 @@ func (p *Page) ask() {
 }
 
 // question asks for everything at a time. last has the side facts of the last question, which stay if there are none.
-func question(ctx context.Context, db Cluster, last *sides) (*view, error) {
+func question(ctx context.Context, db Cluster, last *sides) (*clusterState, error) {
 	side, cancel := context.WithTimeout(ctx, sideLimit)
 	defer cancel()
 	in := facts{sides: *last}
@@ -194,7 +194,7 @@ func question(ctx context.Context, db Cluster, last *sides) (*view, error) {
 	if err := cmp.Or(errs[0], errs[1], errs[2]); err != nil {
 		return nil, err
 	}
-	return newView(&in), nil
+	return newClusterState(&in), nil
 }
 
 // keep returns a function that takes an answer over, unless there was an error.

@@ -108,11 +108,11 @@ func TestStateIsThatOfStatus(t *testing.T) {
 	c.nodes[0].State, c.nodes[2].State = "suspect", "suspect"
 	p := New(1, c.open)
 	defer p.Close()
-	var v view
+	var v clusterState
 	require.NoError(t, json.Unmarshal(get(t, p, "/cluster.json").Body.Bytes(), &v))
 	require.Equal(t, "no placement driver answers, 2 of 3 nodes silent for a while, 2 of 2 ranges have no leaseholder", v.Missing)
 	require.Equal(t, "lost by 2 ranges: start s1 (10.0.0.1:7400) or s3 (10.0.0.3:7400) again", v.Warnings[0].Lines[0])
-	require.Equal(t, &localView{2, 1.5}, v.Local)
+	require.Equal(t, &localSource{2, 1.5}, v.Local)
 	require.EqualValues(t, 1, v.Store)
 	require.Equal(t, []int{unserved, unserved}, v.Keyspaces[0].State, "the node of s2 still takes itself for the leaseholder")
 }

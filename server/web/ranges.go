@@ -39,7 +39,7 @@ type keyspace struct {
 	Records  []uint64 `json:"records"`
 	Requests []uint64 `json:"requests"` // per second
 	Leader   []uint64 `json:"leader"`   // 0: none
-	Placed   []int    `json:"placed"`   // index in view.Placements
+	Placed   []int    `json:"placed"`   // index in clusterState.Placements
 	State    []int    `json:"state"`
 }
 

@@ -64,12 +64,12 @@ func TestBounds(t *testing.T) {
 	require.Equal(t, "bucket 16384, eu/", hash.bound([]byte("\x40\x00eu/"), nil, nil))
 }
 
-// BenchmarkView: what a node does for an answer after the cluster has answered, with 10,000 ranges.
-func BenchmarkView(b *testing.B) {
+// BenchmarkClusterState: what a node does for an answer after the cluster has answered, with 10,000 ranges.
+func BenchmarkClusterState(b *testing.B) {
 	c := newCluster("orders", manyStarts()...)
 	b.ReportAllocs()
 	for b.Loop() {
-		body, packed, err := newView(&c.facts).pack()
+		body, packed, err := newClusterState(&c.facts).pack()
 		require.NoError(b, err)
 		b.ReportMetric(float64(len(body)), "bytes")
 		b.ReportMetric(float64(len(packed)), "packed-bytes")
@@ -84,7 +84,7 @@ func manyStarts() (starts []string) {
 }
 
 func TestRangesWhoseReplicasDiffer(t *testing.T) {
-	v := newView(&damagedCluster().facts)
+	v := newClusterState(&damagedCluster().facts)
 	require.Equal(t, []int{served, differing, served, differing, served, served}, v.Keyspaces[0].State)
 	require.NotEmpty(t, v.Missing)
 }

@@ -4,7 +4,7 @@
 import { h } from "./dom.js";
 import { bytes, rate, sum } from "./text.js";
 
-/** @typedef {import("./view.js").Keyspace} Keyspace */
+/** @typedef {import("./state.js").Keyspace} Keyspace */
 /** @typedef {{i: number, x: number, w: number}} Tile The index of a range, and its position and width in its row. */
 /** @typedef {[x: number, y: number, width: number, height: number]} Box */
 /** @typedef {CanvasRenderingContext2D} Pen */

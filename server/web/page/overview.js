@@ -5,12 +5,12 @@ import { requestsNow } from "./graphs.js";
 import { RangeMap, differing, fewReplicas, hottest, served, unserved } from "./map.js";
 import { bytes, clockOffset, count, duration, plural, rate, storeName, sum } from "./text.js";
 
-/** @typedef {import("./view.js").Keyspace} Keyspace */
-/** @typedef {import("./view.js").Member} Member */
+/** @typedef {import("./state.js").Keyspace} Keyspace */
+/** @typedef {import("./state.js").Member} Member */
 /** @typedef {import("./dom.js").Content} Content */
 
-/** @type {import("./view.js").View} what is shown */
-let view;
+/** @type {import("./state.js").ClusterState} what is shown */
+let cluster;
 let node = 0; // the store whose ranges stand out on the map; 0: none
 /** @type {{keyspace: string, id: number} | null} */
 let selected = null;
@@ -21,15 +21,15 @@ const maps = new Map();
 /** @type {Map<string, number>} the place of each keyspace on the map */
 let places = new Map();
 
-/** @param {import("./view.js").View} next */
+/** @param {import("./state.js").ClusterState} next */
 export function renderOverview(next) {
-  view = next;
+  cluster = next;
   renderFigures();
   renderSteps();
   renderNodes();
   show($("placement"), h("h2", {}, "Placement"), h("dl", {},
-    term("survives", view.survives.map((line) => h("div", {}, line))),
-    view.moves && term("moves", view.moves.map((line) => h("div", {}, line)))));
+    term("survives", cluster.survives.map((line) => h("div", {}, line))),
+    cluster.moves && term("moves", cluster.moves.map((line) => h("div", {}, line)))));
   renderMap();
   renderHot();
   renderFunctions();
@@ -49,29 +49,29 @@ export const busiestFirst = (a, b) =>
  */
 const rangesIn = (list) => sum(list.map((k) => k.id.filter(Boolean).length));
 
-const totalLoad = () => sum(view.keyspaces.map((k) => k.load));
+const totalLoad = () => sum(cluster.keyspaces.map((k) => k.load));
 
 // The load of ranges is in operations: a request that writes many records, as those of an import do, counts once for each.
 export function renderFigures() {
-  if (!view) return; // the graphs have arrived first
-  const up = view.nodes.filter((n) => n.state === "up").length;
-  const others = view.nodes.length - up;
+  if (!cluster) return; // the graphs have arrived first
+  const up = cluster.nodes.filter((n) => n.state === "up").length;
+  const others = cluster.nodes.length - up;
   /** @type {(label: string, value: string, more: string) => Content} */
   const figure = (label, value, more) => h("div", { class: "figure" }, h("span", {}, label), h("b", {}, value), " ", h("small", {}, more));
-  const users = view.keyspaces.filter((k) => !k.own);
+  const users = cluster.keyspaces.filter((k) => !k.own);
   show($("figures"),
     figure("Nodes", count(up), others ? `up, ${others} not` : "up"),
-    figure("Ranges", count(view.ranges), plural(users.length, "keyspace")),
+    figure("Ranges", count(cluster.ranges), plural(users.length, "keyspace")),
     figure("Data", bytes(sum(users.map((k) => k.size))), plural(sum(users.flatMap((k) => k.records)), "record")),
     figure("Requests", requestsNow(), rate(totalLoad()).replace("/s", " operations/s")));
 }
 
 // renderSteps helps in a cluster that has nothing to show yet.
 function renderSteps() {
-  const used = view.functions.length > 0 || view.keyspaces.some((k) => !k.own && sum(k.records) > 0);
-  const address = view.nodes.find((n) => n.store === view.store)?.address ?? "";
+  const used = cluster.functions.length > 0 || cluster.keyspaces.some((k) => !k.own && sum(k.records) > 0);
+  const address = cluster.nodes.find((n) => n.store === cluster.store)?.address ?? "";
   const other = address.endsWith(":7400") ? "" : ` --addr ${address}`;
-  const alone = view.nodes.length === 1 && location.protocol === "http:"; // with TLS a new node needs a certificate first
+  const alone = cluster.nodes.length === 1 && location.protocol === "http:"; // with TLS a new node needs a certificate first
   show($("steps"), ...(used ? [] : [
     h("h2", {}, "First steps"),
     h("p", {}, "There is no data yet. Write a record, and read it:"),
@@ -94,20 +94,20 @@ export function pageOf(n) {
 
 function renderNodes() {
   // The numbers come from the ranges of the map, and not from the nodes' heartbeats, so that they add up to its total.
-  const tallies = new Map(view.nodes.map((n) => [n.store, { load: 0, leases: 0, replicas: 0 }]));
+  const tallies = new Map(cluster.nodes.map((n) => [n.store, { load: 0, leases: 0, replicas: 0 }]));
   /** @param {number} store */
   const tallyOf = (store) => tallies.get(store) ?? { load: 0, leases: 0, replicas: 0 };
-  for (const k of view.keyspaces) {
+  for (const k of cluster.keyspaces) {
     k.leader.forEach((store, i) => {
       tallyOf(store).load += k.requests[i];
       tallyOf(store).leases++;
-      for (const r of view.placements[k.placed[i]] ?? []) tallyOf(r.store).replicas++;
+      for (const r of cluster.placements[k.placed[i]] ?? []) tallyOf(r.store).replicas++;
     });
   }
   const most = Math.max(1, ...[...tallies.values()].map((t) => t.load)), mostLeases = Math.max(1, ...[...tallies.values()].map((t) => t.leases));
-  show($("nodes"), h("h2", {}, "Nodes"), view.nodes.length > 0 && table("nodes", view.nodes.map((n) => {
+  show($("nodes"), h("h2", {}, "Nodes"), cluster.nodes.length > 0 && table("nodes", cluster.nodes.map((n) => {
     const known = n.state === "up", { load, leases, replicas } = tallyOf(n.store), full = 1 - n.available / n.capacity;
-    const page = n.store !== view.store && known && pageOf(n);
+    const page = n.store !== cluster.store && known && pageOf(n);
     return {
       key: `node ${n.store}`, class: known ? "" : "off",
       cells: [
@@ -128,7 +128,7 @@ function renderNodes() {
 
 /**
  * checksOf says what the comparisons of replicas have found. A range that has not had its turn yet is no finding.
- * @param {import("./view.js").Checks} c
+ * @param {import("./state.js").Checks} c
  */
 function checksOf(c) {
   const found = [c.unclear.length > 0 && `${count(c.unclear.length)} unclear`, c.damaged.length > 0 && `${count(c.damaged.length)} damaged here`].filter(Boolean);
@@ -147,8 +147,8 @@ function stateOf(n) {
 }
 
 function renderMap() {
-  if (!view.keyspaces.some((k) => k.name === selected?.keyspace && k.id.includes(selected.id))) selected = null; // merged or dropped
-  const sorted = view.keyspaces.toSorted(busiestFirst);
+  if (!cluster.keyspaces.some((k) => k.name === selected?.keyspace && k.id.includes(selected.id))) selected = null; // merged or dropped
+  const sorted = cluster.keyspaces.toSorted(busiestFirst);
   // While the user looks at a range, its keyspace does not move.
   if (selected) sorted.sort((a, b) => (places.get(a.name) ?? places.size) - (places.get(b.name) ?? places.size));
   places = new Map(sorted.map((k, i) => [k.name, i]));
@@ -167,7 +167,7 @@ function renderMap() {
     maps.set(k.name, map);
     if ($("map").children[i] !== map.element) $("map").insertBefore(map.element, $("map").children[i] ?? null);
     const at = selected?.keyspace === k.name ? k.id.indexOf(selected.id) : -1;
-    const placed = view.placements.map((replicas) => replicas.some((r) => r.store === node));
+    const placed = cluster.placements.map((replicas) => replicas.some((r) => r.store === node));
     map.update(k, at, node, (i) => k.leader[i] === node || (k.leader[i] === 0 && placed[k.placed[i]]));
     show(map.head, h("h3", {}, userText(k.title)), h("span", {},
       [plural(rangesIn([k]), "range"), bytes(k.size) + (k.quota ? ` of a quota of ${bytes(k.quota)}` : ""), k.load && rate(k.load), k.hash && "by hash"].filter(Boolean).join(" · "),
@@ -209,15 +209,15 @@ function renderLegend(list) {
  * @type {(keyspace: string, at: number) => void}
  */
 function select(keyspace, at) {
-  const k = view.keyspaces.find((k) => k.name === keyspace);
+  const k = cluster.keyspaces.find((k) => k.name === keyspace);
   selected = !k || at < 0 ? null : { keyspace, id: k.id[at] };
   renderMap();
 }
 
 /** @type {(k: Keyspace, at: number) => Content[]} */
 function details(k, at) {
-  const replicas = (view.placements[k.placed[at]] ?? []).map((r) => {
-    const n = view.nodes.find((n) => n.store === r.store);
+  const replicas = (cluster.placements[k.placed[at]] ?? []).map((r) => {
+    const n = cluster.nodes.find((n) => n.store === r.store);
     return [storeName(r.store), r.store === k.leader[at] && "leads", r.role, n?.checks?.damaged.includes(k.id[at]) && "damaged", n && n.state !== "up" && n.state].filter(Boolean).join(" ");
   });
   /** @type {(label: string, sign: string, to: number) => Content} */
@@ -241,7 +241,7 @@ function details(k, at) {
 }
 
 function renderHot() {
-  const hot = view.keyspaces.flatMap((k) => k.id.map((id, i) => ({ k, i, id, load: k.requests[i] }))).filter((r) => r.load > 0).toSorted((a, b) => b.load - a.load).slice(0, 50);
+  const hot = cluster.keyspaces.flatMap((k) => k.id.map((id, i) => ({ k, i, id, load: k.requests[i] }))).filter((r) => r.load > 0).toSorted((a, b) => b.load - a.load).slice(0, 50);
   const total = totalLoad();
   show($("hot"), ...(hot.length === 0 ? [] : [
     h("div", { class: "title" }, h("h2", {}, "Hottest ranges"), hot.length > 8 && more("hot", `top ${hot.length}`)),
@@ -260,7 +260,7 @@ function renderHot() {
 }
 
 function renderFunctions() {
-  const list = view.functions, most = Math.max(1e-9, ...list.map((f) => f.seconds));
+  const list = cluster.functions, most = Math.max(1e-9, ...list.map((f) => f.seconds));
   show($("functions"), ...(list.length === 0 ? [] : [
     h("div", { class: "title" }, h("h2", {}, "Functions"), list.length > 8 && more("functions", `all ${count(list.length)}`)),
     table("functions", list.slice(0, all.functions ? list.length : 8).map((f) => {
@@ -277,12 +277,12 @@ function renderFunctions() {
         ],
       };
     }), "compact"),
-    h("p", { class: "hint" }, "Since the nodes started. ", view.silent.length > 0 && `Without those of ${view.silent.map(storeName).join(", ")}, which did not answer.`),
+    h("p", { class: "hint" }, "Since the nodes started. ", cluster.silent.length > 0 && `Without those of ${cluster.silent.map(storeName).join(", ")}, which did not answer.`),
   ]));
 }
 
 function renderJobs() {
-  const list = view.jobs, shown = list.slice(0, all.jobs ? list.length : 8);
+  const list = cluster.jobs, shown = list.slice(0, all.jobs ? list.length : 8);
   show($("jobs"), ...(list.length === 0 ? [] : [
     h("div", { class: "title" }, h("h2", {}, "Jobs"), list.length > 8 && more("jobs", `all ${count(list.length)}`)),
     table("jobs", shown.map((j) => ({
@@ -311,7 +311,7 @@ const more = (list, text) => h("button", { "data-more": list, "data-key": `more 
 onButton($("overview"), ({ node: store, range, keyspace = "", more: list, go }) => {
   if (store) node = node === Number(store) ? 0 : Number(store);
   if (list) all[list] = !all[list];
-  if (store || list) renderOverview(view);
+  if (store || list) renderOverview(cluster);
   if (range) select(keyspace, Number(range));
   if (go !== undefined) maps.get(keyspace)?.element.scrollIntoView({ block: "nearest", behavior: "smooth" });
 });

@@ -11,14 +11,14 @@ import { clearQuery, submitQuery } from "./query.js";
 import { loadGrants, offerKeyspaces } from "./scope.js";
 import { duration, messageOf, storeName, sum } from "./text.js";
 
-/** @typedef {import("./view.js").View} View */
+/** @typedef {import("./state.js").ClusterState} ClusterState */
 
 const every = 3000; // milliseconds between an answer and the next question
 const soon = 1000; // the same after an old answer: the node has begun to ask for a new one
 const patience = 15000; // for an answer
 const graphsEvery = 5000;
 
-/** @type {View | null} the last answer */
+/** @type {ClusterState | null} the last answer */
 let latest = null;
 let tag = ""; // names it to the node, which does not send it twice
 let taken = 0; // when the cluster was in that state, in milliseconds of performance.now
@@ -50,7 +50,7 @@ async function refresh() {
   return performance.now() - taken > every + 500 && !problem ? soon : every + Math.min(took, 2 * every);
 }
 
-/** @type {(next: View, at: number) => void} */
+/** @type {(next: ClusterState, at: number) => void} */
 function accept(next, at) {
   for (const k of next.keyspaces) {
     k.own = k.name === "" || k.name === "(system)" || k.name.startsWith("~"); // locus keyspace list leaves these out

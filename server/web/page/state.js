@@ -1,7 +1,7 @@
-// The types of cluster.json, whose fields view.go, ranges.go and jobs.go describe.
+// The types of cluster.json, whose fields state.go, ranges.go and jobs.go describe.
 
 /**
- * @typedef {object} View
+ * @typedef {object} ClusterState
  * @property {string} cluster
  * @property {number} store
  * @property {string} version

@@ -31,9 +31,9 @@ func (l Liveness) String() string { return [...]string{"up", "suspect", "dead"}[
 // changes it.
 type View struct {
 	Stores []StoreView
-	// Ranges are in a fixed order, so that equal views give equal plans. The driver sorts them by id.
+	// Ranges are in a fixed order, so that equal inputs give equal plans. The driver sorts them by id.
 	Ranges []RangeView
-	// Settled says that the view is complete enough to balance on: every range has been reported, and every node has
+	// Settled says that the input is complete enough to balance on: every range has been reported, and every node has
 	// reported or has had the time to. Repair does not wait for it.
 	Settled bool
 

@@ -27,8 +27,9 @@ type sides struct {
 	jobs      []client.JobStatus
 }
 
-// view is cluster.json. It is for the page of the same node alone, so it may change with every release.
-type view struct {
+// clusterState is the content of cluster.json. Only the page of the same node reads it, so it may change with every
+// release.
+type clusterState struct {
 	Cluster  string           `json:"cluster"`
 	Store    uint64           `json:"store"` // of the node whose page it is; another one may have answered
 	Version  string           `json:"version"`
@@ -36,7 +37,7 @@ type view struct {
 	Warnings []health.Warning `json:"warnings"`
 	Survives []string         `json:"survives"`
 	Moves    []string         `json:"moves"` // null: nothing moves or waits
-	Local    *localView       `json:"local"` // null: the placement driver answered
+	Local    *localSource     `json:"local"` // null: the placement driver answered
 	Driver   string           `json:"driver"`
 	Ranges   int              `json:"ranges"`
 	Nodes    []node           `json:"nodes"`
@@ -48,7 +49,8 @@ type view struct {
 	Silent     []uint64    `json:"silent"` // stores of nodes that did not tell what functions have done there
 }
 
-type localView struct {
+// localSource names the node that answered from its own knowledge, in place of the placement driver.
+type localSource struct {
 	Store   uint64  `json:"store"`
 	Seconds float64 `json:"seconds"` // since a driver last answered that node; 0: none has since it started
 }
@@ -103,9 +105,9 @@ type function struct {
 	Written  uint64            `json:"written"`            // bytes
 }
 
-func newView(in *facts) *view {
+func newClusterState(in *facts) *clusterState {
 	s := &in.status
-	v := &view{
+	v := &clusterState{
 		Cluster: s.ClusterID, Version: s.Version, Missing: cmp.Or(health.Missing(*s, in.nodes), in.failed), Driver: s.DriverAddress,
 		Warnings: append([]health.Warning{}, slices.Concat(
 			health.Warnings(*s, in.ranges, in.nodes), in.ofApps, health.Jobs(*s, in.jobs, in.keyspaces),
@@ -114,7 +116,7 @@ func newView(in *facts) *view {
 		Jobs: jobsOf(in.jobs), Silent: []uint64{}, Survives: health.Survival(health.Doubt(*s, in.nodes), in.nodes), Moves: health.Moves(s.Movement),
 	}
 	if s.LocalView != nil {
-		v.Local = &localView{uint64(s.LocalView.Store), s.LocalView.Age.Seconds()}
+		v.Local = &localSource{uint64(s.LocalView.Store), s.LocalView.Age.Seconds()}
 	}
 	for _, store := range in.stats.Silent {
 		v.Silent = append(v.Silent, uint64(store))
@@ -167,8 +169,8 @@ func functionsOf(in *facts) []function {
 	return out
 }
 
-// pack writes the view as JSON, plain and compressed.
-func (v *view) pack() (body, packed []byte, err error) {
+// pack writes the state as JSON, plain and compressed.
+func (v *clusterState) pack() (body, packed []byte, err error) {
 	if body, err = json.Marshal(v); err != nil {
 		return nil, nil, err
 	}
