@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// roundBytes is the size of the records that a deletion takes from one query, so that none needs a snapshot for long.
+// roundBytes bounds the records that a deletion takes from one query, so that no query needs its snapshot for long.
 const roundBytes = 2 << 20
 
 // Deletion deletes the records of a table for which a condition is true.
@@ -34,8 +34,8 @@ type Deletion struct {
 	Params client.Params
 }
 
-// Check returns the span and the condition of a query for the records. It refuses a condition that the query warns of,
-// because such a mistake can make it true of every record.
+// Check returns the span and the condition of the query that selects the records to delete. It refuses a condition that
+// the query warns about, because a mistake such as a misspelled field can make the condition true of every record.
 func (d Deletion) Check(ctx context.Context) (span client.Span, where string, err error) {
 	if d.Params == nil { // so that a forgotten parameter is refused
 		d.Params = client.Params{}
@@ -43,51 +43,71 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	if strings.TrimSpace(d.Where) == "" {
 		return span, "", d.Table.Errorf(tables.ErrInvalid, "the condition is empty; write true to delete all records")
 	}
-	where, err = d.Params.Bind(d.Where)
-	spec, absent := Describe(ctx, d.DB, d.Table)
-	if err := cmp.Or(err, nullparam.Check(where), absent); err != nil {
+
+	// A mistake in the condition takes precedence over an error about the table.
+	where, bindErr := d.Params.Bind(d.Where)
+	spec, describeErr := Describe(ctx, d.DB, d.Table)
+	if err := cmp.Or(bindErr, nullparam.Check(where), describeErr); err != nil {
 		return span, "", err
 	}
 	if spec.Colocated && d.Prefix != nil {
-		return span, "", d.Table.Errorf(tables.ErrInvalid, "it has no partitions; select the records by the condition alone")
+		return span, "", d.Table.Errorf(tables.ErrInvalid,
+			"it has no partitions; select the records by the condition alone")
 	}
+
+	// Run the query once, and refuse the condition if it cannot be evaluated for some record.
 	const refused = "nothing was deleted, because the condition may be wrong: "
 	span = d.keyspace().Prefix(d.Prefix)
-	where = Scope{Where: d.Table.Condition()}.And(where)
+	inTable := Scope{Where: d.Table.Condition()}
+	where = inTable.And(where)
 	all, err := d.DB.Query(ctx, span, client.Query{Where: where})
 	if err != nil {
 		return span, "", err
-	} else if len(all.Skipped) > 0 {
+	}
+	if len(all.Skipped) > 0 {
 		return span, "", d.Table.Errorf(tables.ErrInvalid, refused+"%s", all.Skipped[0].Reason)
 	}
-	// Hints about fields depend on the index, and on other tables in the keyspace. So examine one match, and search for what it lacks.
-	first, err := d.find(ctx, span, where, 1, client.AtTimestamp(all.Timestamp))
-	if first == nil {
+
+	// The hints of that query about fields depend on the index that it has used, and on other tables in the keyspace.
+	// So repeat the query on one matching record, which shows the fields of the condition that this record lacks.
+	sameSnapshot := client.AtTimestamp(all.Timestamp)
+	first, err := d.find(ctx, span, where, 1, sameSnapshot)
+	if first == nil { // find has failed, or nothing matches
 		return span, where, err
 	}
-	r, err := d.DB.Query(ctx, d.only(first[0].Key), client.Query{Where: where}, client.AtTimestamp(all.Timestamp))
-	if err == nil && len(all.Notes)+len(r.Notes) > 0 {
-		err = d.Table.Errorf(tables.ErrInvalid, refused+"%s", slices.Concat(all.Notes, r.Notes)[0])
+	sample, err := d.DB.Query(ctx, d.only(first[0].Key), client.Query{Where: where}, sameSnapshot)
+	if err != nil {
+		return span, where, err
 	}
-	for i := 0; err == nil && i < len(r.Missing); i++ {
-		field := r.Missing[i].Field
+	if notes := slices.Concat(all.Notes, sample.Notes); len(notes) > 0 {
+		return span, where, d.Table.Errorf(tables.ErrInvalid, refused+"%s", notes[0])
+	}
+
+	// Such a field is probably misspelled if no other record of the table has it either.
+	for _, missing := range sample.Missing {
+		field := missing.Field
 		declared := slices.ContainsFunc(spec.Fields(), func(f tables.Field) bool { return f.Name == field })
 		if declared || regexp.MustCompile(`\bvalue\.`+regexp.QuoteMeta(field)+`($|[^\w\pL])`).MatchString(d.Where) {
-			continue // the user means a field that may be absent
+			continue // a field that is declared, or written as value.NAME, may be absent
 		}
 		if !strings.ContainsAny(field, ".[") { // only a nested field is reported as an expression
 			field = fmt.Sprintf("value[%q]", field)
 		}
-		if found, err := d.find(ctx, span, Scope{Where: d.Table.Condition()}.And(field+" != null"), 1); found == nil {
+
+		found, err := d.find(ctx, span, inTable.And(field+" != null"), 1)
+		if err != nil {
+			return span, "", err
+		}
+		if found == nil {
 			const unknown = refused + "no record has a field %s; if it is optional, write value.%[1]s"
-			return span, "", cmp.Or(err, d.Table.Errorf(tables.ErrInvalid, unknown, r.Missing[i].Field))
+			return span, "", d.Table.Errorf(tables.ErrInvalid, unknown, missing.Field)
 		}
 	}
-	return span, where, err
+	return span, where, nil
 }
 
-// Run calls Check, deletes the records in many transactions, and calls deleted with the number in each. It ends at the last
-// key that matches when it begins, so that it does not follow a writer forever.
+// Run calls Check, and deletes the records in many transactions. After each, it calls deleted with the number of
+// records deleted. It stops at the last key that matches when it begins, so that it does not follow a writer forever.
 func (d Deletion) Run(ctx context.Context, deleted func(int64)) error {
 	span, where, err := d.Check(ctx)
 	if err != nil {
@@ -97,57 +117,82 @@ func (d Deletion) Run(ctx context.Context, deleted func(int64)) error {
 	if err != nil || last.Matched == 0 {
 		return err
 	}
+	start, end := d.Prefix, keys.Next(fmt.Appendf(nil, "%s", last.Rows[0][0]))
+
+	// Each round selects some records with one query, and deletes them in batches.
 	var pace tables.Pace
-	for start, end := d.Prefix, keys.Next(fmt.Appendf(nil, "%s", last.Rows[0][0])); !bytes.Equal(start, end); {
+	for !bytes.Equal(start, end) {
 		round, err := d.find(ctx, d.keyspace().Span(start, end), where, roundBytes)
-		if round == nil {
+		if round == nil { // find has failed, or nothing more matches
 			return err
 		}
-		for start = keys.Next(round[len(round)-1].Key); len(round) > 0; {
-			var n int64
-			passed, err := pace.Run(ctx, Runner(d.DB), func(b tables.Batch) (int, error) { return d.remove(ctx, b, round, where, &n) })
+		start = keys.Next(round[len(round)-1].Key)
+
+		for len(round) > 0 {
+			var removed int64
+			passed, err := pace.Run(ctx, Runner(d.DB), func(b tables.Batch) (int, error) {
+				return d.remove(ctx, b, round, where, &removed)
+			})
 			if err != nil {
 				return err
 			}
 			round = round[passed:]
-			deleted(n)
+			deleted(removed)
 		}
 	}
 	return nil
 }
 
-// remove deletes those of some selected records that still match, until the batch is full. It returns how many records it has
-// passed, and sets n to how many of them it has deleted.
-func (d Deletion) remove(ctx context.Context, b tables.Batch, records []txn.Record, where string, n *int64) (passed int, _ error) {
+// remove goes through records that a query has selected until the batch is full, and deletes those that still match. It
+// returns how many records it has passed, and sets removed to how many of them it has deleted.
+func (d Deletion) remove(
+	ctx context.Context, b tables.Batch, records []txn.Record, where string, removed *int64,
+) (passed int, _ error) {
 	records = records[:min(b.Limit, len(records))]
-	*n = 0
+	*removed = 0
+
 	wanted := make([]txn.Key, len(records))
 	for i, r := range records {
 		wanted[i] = txn.Key{Keyspace: d.keyspace().Name(), Key: r.Key}
 	}
-	values, err := b.Tx.GetMany(wanted...)
-	for err = cmp.Or(err, d.Table.PrefetchCopies(b.Tx, wanted)); err == nil && passed < len(records) && !b.Full(); passed++ {
+	values, getErr := b.Tx.GetMany(wanted...)
+	prefetchErr := d.Table.PrefetchCopies(b.Tx, wanted)
+	err := cmp.Or(getErr, prefetchErr)
+
+	for ; err == nil && passed < len(records) && !b.Full(); passed++ {
+		current := values[passed]
+		if current == nil { // the record is gone already
+			continue
+		}
+
+		// If the record has changed since the query, evaluate the condition again. If it changes once more, the commit
+		// fails.
 		selected := records[passed : passed+1]
-		value := values[passed]
-		if value != nil && !bytes.Equal(value, selected[0].Value) { // if it changes once more, the commit fails
+		if !bytes.Equal(current, selected[0].Value) {
 			selected, err = d.find(ctx, d.only(selected[0].Key), where, 1)
 		}
-		if selected != nil && value != nil && bytes.Equal(value, selected[0].Value) {
-			*n = *n + 1
+		if selected != nil && bytes.Equal(current, selected[0].Value) {
+			*removed++
 			err = d.Table.Delete(prefetched{b.Tx, b.Tx.(txn.Writer)}, d.Table.KeyAt(selected[0].Key))
 		}
 	}
 	return passed, err
 }
 
-// find returns the first records that a condition selects, until they have some bytes.
-func (d Deletion) find(ctx context.Context, span client.Span, where string, size int, opts ...client.RunOption) (found []txn.Record, _ error) {
+// find returns the first records in a span that a condition selects, in key order. It stops once they have size bytes,
+// so a size of 1 asks for one record. The result is nil after an error.
+func (d Deletion) find(
+	ctx context.Context, span client.Span, where string, size int, opts ...client.RunOption,
+) (found []txn.Record, _ error) {
 	for row, err := range d.DB.Select(ctx, span, client.Query{Where: where}, append(opts, client.KeyOrder())...) {
 		if err != nil {
 			return nil, err
 		}
-		r := txn.Record{Key: fmt.Appendf(nil, "%s", row[0]), Value: fmt.Appendf(nil, "%s", row[1])} // strings or bytes
-		if found, size = append(found, r), size-len(r.Key)-len(r.Value); size <= 0 {
+		// The key and the value in a row are each a string or a []byte.
+		r := txn.Record{Key: fmt.Appendf(nil, "%s", row[0]), Value: fmt.Appendf(nil, "%s", row[1])}
+		found = append(found, r)
+		size -= len(r.Key) + len(r.Value)
+		if size <= 0 {
 			break
 		}
 	}

@@ -21,6 +21,7 @@ func do(ctx context.Context, db *client.DB, home txn.Key, ops []txops.Op) (resul
 	if err != nil {
 		return nil, invalid("the record is not valid JSON: %v", errors.Unwrap(err))
 	}
+
 	list, err = doAtHome.Call(ctx, db.Keyspace(home.Keyspace).Home(home.Key), list)
 	if failed, ok := errors.AsType[*client.FunctionError](err); ok && failed.Code == txops.Refused {
 		if refusal := new(txops.Refusal); json.Unmarshal([]byte(failed.Message), refusal) == nil {
@@ -35,19 +36,22 @@ func do(ctx context.Context, db *client.DB, home txn.Key, ops []txops.Op) (resul
 
 var listAtHome = client.NewFunc[[]byte, []byte](txops.ListView, client.Raw)
 
-// ListAtHome returns the JSON of a small page of a colocated table, which its leaseholder reads in one request. For any
-// other page, and after any error, it returns nil, and the caller uses ReadPage.
+// ListAtHome returns the JSON of a small page of a colocated table, which the leaseholder reads in one request. It
+// returns nil for any other page, for a read at a timestamp, and after any error. The caller then falls back to
+// ReadPage.
 func ListAtHome(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query) []byte {
-	if guess, _ := t.Guess(); !guess.Colocated || at != 0 || !q.Small() {
+	guess, _ := t.Guess()
+	if !guess.Colocated || at != 0 || !q.Small() {
 		return nil
 	}
 	op, err := txops.EncodeList(t.Name(), q)
 	if err != nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, shortPatience)
 	defer cancel()
-	// Every user of the keyspace may read this home. The view has only the caller's grants.
+	// Every user of the keyspace may read this home key. The view itself runs with only the caller's grants.
 	page, err := listAtHome.Call(ctx, db.Keyspace(t.Keyspaces()[0]).Home([]byte(appfmt.Definitions)), op)
 	if err != nil || len(page) == 0 {
 		return nil

@@ -21,42 +21,43 @@ import (
 )
 
 const (
-	// loadWriters transactions run at a time.
+	// loadWriters is the most transactions that a Loader runs at a time.
 	loadWriters = 4
-	// A round has up to loadRecords records and loadBytes, and as many can wait for the next one.
+	// A round has up to loadRecords records and loadBytes bytes. As much again can wait for the next round.
 	loadRecords = 16 * tables.BatchRecords
 	loadBytes   = 16 << 20
 	// After assumeAfter batches in a row that have replaced nothing, a batch assumes that its keys are new too.
 	assumeAfter = 4
-	// batchRecords is the most records that a transaction deletes, and the fewest small ones that get another writer.
+	// batchRecords is the most records that a transaction of DeleteAll deletes. A round of a Loader also gets one more
+	// writer for each batchRecords small records.
 	batchRecords = 128
-	// maxGiven bounds the records that a resumed import remembers, in about 20 bytes each. If one of the others is
-	// stored, a later record with its key counts as differing, and does not replace it.
+	// maxGiven bounds the records that a resumed import remembers, in about 20 bytes each. If a record beyond that
+	// bound is stored, a later record with its key counts as differing, and does not replace it.
 	maxGiven = 10_000_000
 )
 
 // Record is a record for a Loader.
 type Record struct {
-	Number int64 // the caller's name for it
+	Number int64 // identifies the record to the caller
 	JSON   []byte
-	TTL    time.Duration // 0: the table's
-	// Replaced is set for done if a record with the same primary key existed.
+	TTL    time.Duration // 0 means the table's default
+	// Replaced tells the done callback that a record with the same primary key existed.
 	Replaced bool
-	// Differs is set for done if Resume has left another record with the same primary key in place.
+	// Differs tells the done callback that Resume has left another record with the same primary key in place.
 	Differs bool
 
 	row     *tables.Row
 	key     []byte
-	place   []byte // where it is sorted in its round; the same for records that depend on each other
-	settled bool   // it is stored, or left out because of refusal
+	place   []byte // the sort key within a round; records that depend on each other have the same
+	settled bool   // the outcome is final: the record is stored, refused, or skipped by Resume
 	refusal error
 }
 
 // Loader writes many records to a table in concurrent transactions, with the result of writing them one after another.
 // Its methods must not be called concurrently.
 //
-// It works in rounds, each with the records that were added during the previous one. A round is sorted by key and cut into
-// batches, so that each of these touches few ranges and partitions.
+// It works in rounds, each with the records that were added during the previous one. A round is sorted by key and cut
+// into batches, so that each of these touches few ranges and partitions.
 type Loader struct {
 	// Resume leaves stored records and their expiry alone, and counts an equal one as written. A record still replaces
 	// an earlier one of the same input. Set it before the first Add.
@@ -76,38 +77,52 @@ type Loader struct {
 	pace   tables.Pace
 	fresh  atomic.Int64 // how many batches in a row have replaced nothing
 
-	spellings map[string]string // for a declared name, another case in which a record has had it
-	given     map[uint64]bool   // with Resume, the hashes of the records so far; it changes only between rounds
+	spellings map[string]string // maps a declared name to another case in which a record has spelled it
+	given     map[uint64]bool   // with Resume, the hashes of the records so far; changed only between rounds
 
 	mu    sync.Mutex // serializes the calls of done, and guards unset
 	done  func(Record, error)
 	unset []tables.Field
 }
 
-// NewLoader starts a loader, which the caller must close. write is (*tables.Table).Put or Insert. done is called for each
-// record when it is committed, or with the reason why it is left out.
-func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*tables.Table, txn.Tx, *tables.Row) error, done func(Record, error)) (*Loader, error) {
+// NewLoader starts a loader, which the caller must close. write is (*tables.Table).Put or Insert. done is called for
+// each record when it is committed, or with the reason why it is left out.
+func NewLoader(
+	ctx context.Context, db *client.DB, t *tables.Table,
+	write func(*tables.Table, txn.Tx, *tables.Row) error, done func(Record, error),
+) (*Loader, error) {
 	spec, err := stored(ctx, db, t)
 	if err != nil {
 		return nil, err
 	}
-	l := &Loader{db: db, table: t, spec: spec, write: write, done: done, unset: spec.Fields()}
-	l.names = spec.Names()
-	l.spellings = map[string]string{}
-	l.given = map[uint64]bool{}
-	if l.ofApp, err = t.BelongsToApp(Reader(ctx, db), spec); err != nil {
+	ofApp, err := t.BelongsToApp(Reader(ctx, db), spec)
+	if err != nil {
 		return nil, err
 	}
-	l.unique = slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique })
-	l.queue = make(chan *Record, loadRecords)
-	l.room = semaphore.NewWeighted(loadBytes)
+
+	l := &Loader{
+		db:        db,
+		table:     t,
+		spec:      spec,
+		names:     spec.Names(),
+		ofApp:     ofApp,
+		unique:    slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique }),
+		write:     write,
+		queue:     make(chan *Record, loadRecords),
+		room:      semaphore.NewWeighted(loadBytes),
+		spellings: map[string]string{},
+		given:     map[uint64]bool{},
+		done:      done,
+		unset:     spec.Fields(),
+	}
 	l.rounds, ctx = errgroup.WithContext(ctx)
 	l.admit = func(bytes int64) error { return l.room.Acquire(ctx, bytes) }
 	l.rounds.Go(func() error { return l.drain(ctx) })
 	return l, nil
 }
 
-// Spellings maps declared names to another case in which records have had them, and says if that was corrected.
+// Spellings maps each declared name that a record has spelled in another case to that spelling. corrected reports
+// whether such records were stored with the declared names.
 func (l *Loader) Spellings() (_ map[string]string, corrected bool) { return l.spellings, l.ofApp }
 
 // Spec returns the definition that the table had when the loader started.
@@ -116,7 +131,7 @@ func (l *Loader) Spec() tables.Spec { return l.spec }
 // Unset returns the fields of Spec for which no committed record has a value. REQUIRES: Close has returned.
 func (l *Loader) Unset() []tables.Field { return l.unset }
 
-// Add queues a record as tables.Spec.Adapt returns it, and does not retain its JSON.
+// Add converts a record with tables.Spec.Adapt and queues it. It does not retain r.JSON.
 // It returns false if the loader has failed; Close then says why.
 func (l *Loader) Add(r Record) bool {
 	var err error
@@ -125,7 +140,8 @@ func (l *Loader) Add(r Record) bool {
 		r.key, err = l.table.KeyOfRow(l.spec, r.row)
 	}
 	if err == nil && len(r.row.JSON) > client.MaxValueLen {
-		err = l.table.Errorf(tables.ErrInvalid, "the record has %d bytes, and the limit is %d", len(r.row.JSON), client.MaxValueLen)
+		err = l.table.Errorf(tables.ErrInvalid,
+			"the record has %d bytes, and the limit is %d", len(r.row.JSON), client.MaxValueLen)
 	}
 	r.JSON = nil
 	if err != nil {
@@ -134,6 +150,7 @@ func (l *Loader) Add(r Record) bool {
 		l.report(&r)
 		return true
 	}
+
 	if l.admit(r.weight()) != nil {
 		return false
 	}
@@ -153,7 +170,8 @@ func (l *Loader) respell(record []byte) []byte {
 	return record
 }
 
-// weight is the room that a record takes. Its minimum keeps the queue from blocking.
+// weight returns how much of Loader.room a record takes. Its minimum ensures that room runs out before the queue is
+// full, so a send to the queue never blocks.
 func (r *Record) weight() int64 { return int64(max(len(r.row.JSON), loadBytes/loadRecords)) }
 
 // Close waits for the queued records.
@@ -165,12 +183,16 @@ func (l *Loader) Close() error {
 // drain writes rounds until the queue is closed.
 func (l *Loader) drain(ctx context.Context) error {
 	for first := range l.queue {
-		round, size := []*Record{first}, first.weight()
+		round := []*Record{first}
+		size := first.weight()
 		for len(l.queue) > 0 {
 			r := <-l.queue
-			round, size = append(round, r), size+r.weight()
+			round = append(round, r)
+			size += r.weight()
 		}
 		l.room.Release(size)
+
+		// Even a round that fails may have settled some records, so report them first.
 		err := l.writeRound(ctx, slices.Clone(round), size)
 		l.report(round...)
 		if err != nil {
@@ -189,10 +211,14 @@ func (l *Loader) writeRound(ctx context.Context, round []*Record, weight int64) 
 	}
 	round = slices.DeleteFunc(round, func(r *Record) bool { return r.settled })
 	slices.SortStableFunc(round, func(a, b *Record) int { return bytes.Compare(a.place, b.place) })
+
+	// Cut the round into shares of about equal length, but never between two records with the same place.
+	const weightPerWriter = batchRecords * loadBytes / loadRecords
+	shares := min(1+int(weight/weightPerWriter), loadWriters)
+	perShare := (len(round) + shares - 1) / shares
 	writers, ctx := errgroup.WithContext(ctx)
-	shares := min(1+int(weight/(batchRecords*loadBytes/loadRecords)), loadWriters)
-	for size := (len(round) + shares - 1) / shares; len(round) > 0; {
-		n := min(size, len(round))
+	for len(round) > 0 {
+		n := min(perShare, len(round))
 		for n < len(round) && bytes.Equal(round[n-1].place, round[n].place) {
 			n++
 		}
@@ -203,8 +229,9 @@ func (l *Loader) writeRound(ctx context.Context, round []*Record, weight int64) 
 	return writers.Wait()
 }
 
-// compare reads the stored records, to find out which records of a round depend on each other, and which Resume can skip.
-// A record claims its primary key, its unique values, and those of the stored record, which it frees by replacing that.
+// compare reads the stored records, to find out which records of a round depend on each other, and which Resume can
+// skip. Records depend on each other if they share a claim. A record claims its primary key, its values in unique
+// indexes, and those of the stored record that it replaces, because it frees them.
 func (l *Loader) compare(ctx context.Context, round []*Record) error {
 	var claims [][]string
 	pending := map[string]bool{} // the keys that an earlier record of the round is going to write
@@ -217,6 +244,7 @@ func (l *Loader) compare(ctx context.Context, round []*Record) error {
 		if err != nil {
 			return err
 		}
+
 		for i, r := range chunk {
 			key := string(r.key)
 			if l.Resume {
@@ -228,9 +256,15 @@ func (l *Loader) compare(ctx context.Context, round []*Record) error {
 					l.given[xxhash.Sum64(r.row.JSON)] = true
 				}
 			}
-			claims = append(claims, slices.Concat([]string{key}, l.table.UniqueValues(l.spec, r.row.JSON), l.table.UniqueValues(l.spec, before[i].Value)))
+			claims = append(claims, slices.Concat(
+				[]string{key},
+				l.table.UniqueValues(l.spec, r.row.JSON),
+				l.table.UniqueValues(l.spec, before[i].Value),
+			))
 		}
 	}
+
+	// Records that depend on each other get the same place, so that one writer takes them in their order.
 	for i, last := range components(claims) {
 		round[i].place = round[last].key
 	}
@@ -242,20 +276,27 @@ func (l *Loader) keeps(stored []byte) bool {
 	return l.Resume && stored != nil && !l.given[xxhash.Sum64(stored)]
 }
 
-// components returns, for each set, the index of the last set that a chain of intersections connects it to (union-find).
+// components returns, for each set, the index of the last set that a chain of intersections connects it to
+// (union-find).
 func components(sets [][]string) []int {
 	parent := make([]int, len(sets))
-	last := map[string]int{}
+	last := map[string]int{} // for each element, the latest set that has it
 	for i, set := range sets {
 		parent[i] = i
 		for _, element := range set {
-			for j, seen := last[element]; seen && j != i; {
-				j, parent[j] = parent[j], i // the whole path to the old root gets the root i
+			// Make i the parent of every set on the path from the element's previous set to its root.
+			j, seen := last[element]
+			for seen && j != i {
+				next := parent[j]
+				parent[j] = i
+				j = next
 			}
 			last[element] = i
 		}
 	}
-	for i := range slices.Backward(parent) { // a parent comes after its children
+
+	// A parent comes after its children, so one backward pass points every set at its root.
+	for i := range slices.Backward(parent) {
 		parent[i] = parent[parent[i]]
 	}
 	return parent
@@ -264,10 +305,13 @@ func components(sets [][]string) []int {
 // writeInOrder writes records in one transaction after another.
 func (l *Loader) writeInOrder(ctx context.Context, records []*Record) error {
 	for len(records) > 0 {
-		n, err := l.pace.Run(ctx, Runner(l.db), func(b tables.Batch) (int, error) { return l.writeBatch(b, records[:min(b.Limit, len(records))]) })
+		n, err := l.pace.Run(ctx, Runner(l.db), func(b tables.Batch) (int, error) {
+			return l.writeBatch(b, records[:min(b.Limit, len(records))])
+		})
 		if err != nil {
 			return err
 		}
+
 		l.fresh.Add(1)
 		for _, r := range records[:n] {
 			r.settled = true
@@ -280,11 +324,13 @@ func (l *Loader) writeInOrder(ctx context.Context, records []*Record) error {
 	return nil
 }
 
-// writeBatch writes the first n records.
+// writeBatch writes records until the batch is full, and returns how many it has handled.
 func (l *Loader) writeBatch(b tables.Batch, records []*Record) (n int, err error) {
 	keyspace := l.table.Keyspaces()[0]
 	bulk := b.Tx.(tables.BulkTx)
 	var tx txn.Tx = prefetched{b.Tx, b.Tx.(txn.Writer)}
+
+	// Read everything that the writes need in a few round trips, instead of some for each record.
 	keys := make([]txn.Key, len(records))
 	rows := make([]*tables.Row, len(records))
 	for i, r := range records {
@@ -302,19 +348,24 @@ func (l *Loader) writeBatch(b tables.Batch, records []*Record) (n int, err error
 	if err == nil && l.unique {
 		bulk.PrefetchSpans(l.table.UniquePrefixes(tx, rows))
 	}
+
 	for ; err == nil && n < len(records) && !b.Full(); n++ {
 		r := records[n]
 		stored, _, _ := tx.Get(keyspace, r.key) // after an error, the write fails too
 		r.Replaced = stored != nil
 
 		// Another writer may have stored the key since compare has read it.
-		if r.Differs = l.keeps(stored); r.Differs {
+		r.Differs = l.keeps(stored)
+		if r.Differs {
 			r.refusal = nil // an earlier run of the transaction may have set it
 			continue
 		}
 
+		// An invalid or duplicate record is only left out. Any other error ends the batch.
 		r.refusal = txops.Refuse(l.write(l.table.WithTTL(r.TTL), tx, r.row))
-		if refusal, ok := r.refusal.(*txops.Refusal); !ok || refusal.Code != txops.CodeInvalid && refusal.Code != txops.CodeDuplicate {
+		refusal, ok := r.refusal.(*txops.Refusal)
+		leftOut := ok && (refusal.Code == txops.CodeInvalid || refusal.Code == txops.CodeDuplicate)
+		if !leftOut {
 			err = r.refusal
 		}
 	}
@@ -336,7 +387,8 @@ func (l *Loader) report(records ...*Record) {
 	}
 }
 
-// prefetched is a transaction that has read its records together, and does not spend a round trip on reserving each.
+// prefetched wraps a transaction that has read its records in a batch. It turns GetForUpdate into Get, which saves the
+// round trip that would reserve each record.
 type prefetched struct {
 	txn.Tx
 	txn.Writer
@@ -346,9 +398,10 @@ func (p prefetched) GetForUpdate(keyspace string, key []byte) ([]byte, bool, err
 	return p.Get(keyspace, key)
 }
 
-// DeleteAll deletes the records that a query selects, in many transactions, and calls deleted with those of each.
+// DeleteAll deletes the records that a query selects, in many transactions. After each, it calls deleted with its rows.
 func DeleteAll(ctx context.Context, db *client.DB, t *tables.Table, q tables.Query, deleted func([]*tables.Row)) error {
-	for q.Limit = batchRecords; ; {
+	q.Limit = batchRecords
+	for {
 		var rows []*tables.Row
 		var next string
 		err := Runner(db).Transact(ctx, func(tx txn.Tx) (err error) {
@@ -365,6 +418,7 @@ func DeleteAll(ctx context.Context, db *client.DB, t *tables.Table, q tables.Que
 		if err != nil {
 			return Explain(t, err)
 		}
+
 		deleted(rows)
 		if next == "" {
 			return nil

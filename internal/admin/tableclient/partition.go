@@ -15,11 +15,12 @@ import (
 	"github.com/locuskv/locus/internal/structures/tables"
 )
 
-// Partition is tables.Table.Partition. It does not begin during a job that would visit the moved records twice or never.
+// Partition gives a colocated table its partitions, as tables.Table.Partition describes. It refuses to begin during a
+// job on the table's keyspace, which would visit the moved records twice or never.
 func Partition(ctx context.Context, db *client.DB, t *tables.Table) error {
 	s, err := stored(ctx, db, t)
 	var jobs []client.JobStatus
-	if s.Colocated && !s.Moving {
+	if s.Colocated && !s.Moving { // the move has not begun; s is zero if the definition could not be read
 		jobs, err = db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
 	}
 	if err != nil {
@@ -27,7 +28,8 @@ func Partition(ctx context.Context, db *client.DB, t *tables.Table) error {
 	}
 	for _, j := range jobs {
 		if j.Kind == client.JobOnKeys && j.Keyspace == t.Keyspaces()[0] {
-			return t.Errorf(tables.ErrInvalid, "it cannot get partitions during the job %s; wait for that, or cancel it", j.ID)
+			return t.Errorf(tables.ErrInvalid,
+				"it cannot get partitions during the job %s; wait for that, or cancel it", j.ID)
 		}
 	}
 
@@ -43,8 +45,9 @@ func Partition(ctx context.Context, db *client.DB, t *tables.Table) error {
 	return Explain(t, t.Partition(ctx, Runner(db)))
 }
 
-// awaitRemoval waits until the expired records that a move has left behind are removed. Otherwise a trigger could get the
-// expiry of a record after the insert of its successor, which has another key (rule Y9).
+// awaitRemoval waits until the expired records that a move has left behind are removed. Otherwise a trigger could get
+// the expiry of a record after the insert of its successor, which has another stored key. The changes of a row must
+// stay in order when its table gets partitions (rule Y9).
 func awaitRemoval(ctx context.Context, db *client.DB, t *tables.Table) error {
 	ks := db.Keyspace(t.Keyspaces()[0])
 	info, err := ks.Info(ctx)

@@ -11,12 +11,16 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// shortPatience bounds the short path, which an outdated definition may have sent to an unavailable range.
+// shortPatience is the timeout of ReadShort and ListAtHome. They rely on a remembered definition, which may be outdated
+// and lead them to an unavailable range.
 const shortPatience = time.Second
 
-// Get returns the row with a primary key, or with values in a unique index, as of a timestamp. With 0, the read is
-// linearizable.
-func Get(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any) (row *tables.Row, err error) {
+// Get returns the row with a primary key, or with values in a unique index, as of the timestamp at. If at is 0, the
+// read is linearizable.
+func Get(
+	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any,
+) (row *tables.Row, err error) {
+	// get also sets the results, because ReadShort does not return the error of its function.
 	get := func(r txn.Reader) error {
 		row, err = t.GetBy(r, index, values)
 		return err
@@ -30,7 +34,9 @@ func Get(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Tabl
 }
 
 // GetAt returns the JSON of the row that Get finds.
-func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any) ([]byte, error) {
+func GetAt(
+	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any,
+) ([]byte, error) {
 	row, err := Get(ctx, db, at, t, index, values)
 	if err != nil {
 		return nil, err
@@ -38,28 +44,43 @@ func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Ta
 	return row.JSON, nil
 }
 
-// ReadPage is ReadAt for a function that reads one page of a query, and can run up to three times. Writes cannot starve it,
-// because the last run is on a snapshot.
-func ReadPage(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query, list func(txn.Reader) error) (err error) {
+// ReadPage is like ReadAt for a function that reads one page of a query, but tries ReadShort first for a small page of
+// the latest data. It calls list up to three times. Writes cannot starve it, because the last call is on a snapshot.
+func ReadPage(
+	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query,
+	list func(txn.Reader) error,
+) (err error) {
 	short := func(r txn.Reader) error {
 		err = list(r)
 		return err
 	}
-	if at != 0 || !q.Small() || !ReadShort(ctx, db, t, false, short) {
-		err = ReadAt(ctx, db, at, list)
+	if at == 0 && q.Small() && ReadShort(ctx, db, t, false, short) {
+		return err
 	}
-	return err
+	return ReadAt(ctx, db, at, list)
 }
 
-// ReadShort runs a read of a table with neither a transaction nor a fresh timestamp, and reports whether the outcome of
-// the last call of f counts. A row then takes one round of requests, and a page two. byKey says that f is Table.Get.
+// ReadShort runs f, which reads a table, with neither a transaction nor a fresh timestamp. A row then takes one round
+// of requests, and a page two. byKey says that f is a call of Table.Get.
+//
+// ReadShort may call f several times. It reports whether the outcome of the last call, including its error, is valid.
+// If not, the caller must read in another way.
 func ReadShort(ctx context.Context, db *client.DB, t *tables.Table, byKey bool, f func(txn.Reader) error) bool {
 	ctx, cancel := context.WithTimeout(ctx, shortPatience)
 	defer cancel()
-	if byKey && !t.Partitioned() && f(tables.Guessing{Reader: Reader(ctx, db), Check: func(txn.Key, []byte) {}}) == nil {
-		return true // a record that is found needs no check of the definition (rule T48)
+
+	// A record that is found by its primary key in a plain table needs no check of the definition (rule T48).
+	if byKey && !t.Partitioned() {
+		unchecked := tables.Guessing{Reader: Reader(ctx, db), Check: func(txn.Key, []byte) {}}
+		if f(unchecked) == nil {
+			return true
+		}
 	}
-	err := rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) { _ = f(tables.Guessing{Reader: r, Check: r.Guess}) })
+
+	// Read with the remembered definition. If that proves to be outdated, read again with the stored one.
+	err := rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) {
+		_ = f(tables.Guessing{Reader: r, Check: r.Guess})
+	})
 	if errors.Is(err, rawclient.ErrWrongGuess) {
 		err = rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) { _ = f(r) })
 	}

@@ -1,5 +1,6 @@
-// Package appdef has the definition of an app, which the manifest of its module carries as JSON. Deploys, nodes and local
-// tests all read it through Parse. Its names do not include that of the app.
+// Package appdef has the definition of an app, which the manifest of its module carries as JSON. Deploys, nodes and
+// local tests all read it through Parse. The names of its tables and other members do not have the app's name as a
+// prefix.
 package appdef
 
 import (
@@ -14,7 +15,7 @@ type App struct {
 	Tables    []Table    `json:"tables,omitempty"`
 	Queues    []string   `json:"queues,omitempty"`
 	Counters  []string   `json:"counters,omitempty"`
-	Functions []Function `json:"functions"` // all those of the module
+	Functions []Function `json:"functions"` // every function of the module
 }
 
 // Table defines a table.
@@ -31,8 +32,8 @@ type Table struct {
 // Function says where and when a function runs.
 type Function struct {
 	Name string `json:"name"`
-	// Partition is the field of the argument that names the home. Parse gives it the type of the tables' partitions, unless
-	// it has one. Without a field, the home is the reserved partition.
+	// Partition is the field of the argument whose value names the function's home partition. If the field has no type,
+	// Parse gives it that of the tables' partitions. Without a field, the home is the reserved partition.
 	Partition tables.Field `json:"partition,omitzero"`
 	// Unconfined lets a function with a partition access the whole app.
 	Unconfined bool `json:"unconfined,omitempty"`
@@ -81,17 +82,19 @@ func (a *App) Function(name string) *Function {
 // Confined reports whether the function can access only its partition, the app's queues, and what it shares.
 func (f *Function) Confined() bool { return f.Partition.Name != "" && !f.Unconfined }
 
-// partitionType returns the type of the partitions that a field of an argument names. Tables whose partition has the same
-// name take precedence.
+// partitionType infers the type of the field of an argument that names a partition. It takes the type from the tables
+// whose partition field has the same name or, if there are none, from all tables with partitions.
 func (a *App) partitionType(field string) (string, error) {
 	for _, anyName := range []bool{false, true} {
 		found := ""
 		for _, t := range a.Tables {
-			if t.Partition == "" || t.Partition != field && !anyName {
+			matches := anyName || t.Partition == field
+			if t.Partition == "" || !matches {
 				continue
 			}
 			if found != "" && found != t.Key[0].Type {
-				return "", fmt.Errorf("the tables have partitions of different types, so write the type, as in %q", field+":"+found)
+				return "", fmt.Errorf(
+					"the tables have partitions of different types, so write the type, as in %q", field+":"+found)
 			}
 			found = t.Key[0].Type
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// Home returns the home key of a call, given Function.Partition and the JSON of the argument. The key is also the prefix of
-// its partition.
+// Home returns the home key of a call, given Function.Partition and the JSON of the argument. The key is also the
+// prefix of its partition.
 func Home(partition tables.Field, argument []byte) ([]byte, error) {
 	if partition.Name == "" {
 		return []byte(appfmt.Reserved), nil

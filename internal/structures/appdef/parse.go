@@ -13,8 +13,8 @@ import (
 	"github.com/locuskv/locus/internal/structures/tables"
 )
 
-// Parse decodes and checks a definition. It leaves the syntax of schedules to a deploy, so that clients and guests need no
-// database of time zones.
+// Parse decodes and checks a definition. It leaves the syntax of schedules to a deploy, so that clients and guests need
+// no database of time zones.
 func Parse(text string) (*App, error) {
 	a := new(App)
 	err := decode([]byte(text), a)
@@ -51,12 +51,14 @@ func decode(text []byte, into any) error {
 	err := decoder.Decode(into)
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fmt.Errorf("%s: a JSON %s is not valid here", e.Field, e.Value)
-	} else if err == nil && !json.Valid(text) {
+	}
+	if err == nil && !json.Valid(text) {
 		return errors.New("it is followed by more text")
 	}
 	return err
 }
 
+// within prefixes an error with the kind and the name of what it is about. It returns nil for nil.
 func within(kind, name string, err error) error {
 	if err == nil {
 		return nil
@@ -68,15 +70,20 @@ func within(kind, name string, err error) error {
 func (a *App) check() (err error) {
 	validName := regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,63}$`)
 	seen := make(map[[2]string]bool)
+
+	// declare checks the name of a member, and keeps the first fault in err. fault is the result of the member's other
+	// checks, over which a bad name takes precedence.
 	declare := func(kind, name string, fault error) {
 		if !validName.MatchString(name) {
-			fault = errors.New("name: it must have 1 to 64 letters, digits, '-', '_' or '.', and begin with a letter or digit")
+			fault = errors.New(
+				"name: it must have 1 to 64 letters, digits, '-', '_' or '.', and begin with a letter or digit")
 		} else if seen[[2]string{kind, name}] {
 			fault = errors.New("name: it is declared twice")
 		}
 		seen[[2]string{kind, name}] = true
 		err = cmp.Or(err, within(kind, name, fault))
 	}
+
 	for _, t := range a.Tables {
 		declare("table", t.Name, t.check())
 	}
@@ -86,7 +93,7 @@ func (a *App) check() (err error) {
 	for _, name := range a.Counters {
 		declare("counter", name, nil)
 	}
-	for i := 0; err == nil && i < len(a.Functions); i++ { // they rely on valid tables
+	for i := 0; err == nil && i < len(a.Functions); i++ { // complete relies on valid tables
 		declare("function", a.Functions[i].Name, a.complete(&a.Functions[i]))
 	}
 	return err
@@ -96,25 +103,35 @@ func (t Table) check() error {
 	for i, f := range t.Key {
 		if slices.Contains(t.Key[:i], f) {
 			return fmt.Errorf("key: the field %q is given twice", f.Name)
-		} else if i == 0 && t.Partition != "" && t.Partition != f.Name {
+		}
+		if i == 0 && t.Partition != "" && t.Partition != f.Name {
 			return fmt.Errorf("partition: %q must be the first field of the key, which is %q", t.Partition, f.Name)
 		}
 	}
+
+	// Package tables makes the other checks. It needs a handle, whose made-up name is then cut from the message.
 	handle, _ := tables.Open("app:table") // the name is valid
-	if err := cmp.Or(handle.Validate(t.Spec()), handle.ValidateNew(t.Spec().Fields())); err != nil {
-		return errors.New(strings.TrimPrefix(err.Error(), handle.Errorf(tables.ErrInvalid, "").Error()))
+	spec := t.Spec()
+	if err := cmp.Or(handle.Validate(spec), handle.ValidateNew(spec.Fields())); err != nil {
+		prefix := handle.Errorf(tables.ErrInvalid, "").Error()
+		return errors.New(strings.TrimPrefix(err.Error(), prefix))
 	}
 	return nil
 }
 
 // complete checks a function, and sets the fields that follow from others.
 func (a *App) complete(f *Function) (err error) {
-	f.Internal = f.Internal || f.Trigger != "" || f.Schedule != ""
+	automatic := f.Trigger != "" || f.Schedule != ""
+	f.Internal = f.Internal || automatic
+
 	for _, name := range f.Shared {
-		if isTable := a.Table(name) != nil; isTable == slices.Contains(a.Counters, name) {
+		isTable := a.Table(name) != nil
+		isCounter := slices.Contains(a.Counters, name)
+		if isTable == isCounter {
 			return fmt.Errorf("shared: %q must be the name of exactly one table or counter of the app", name)
 		}
 	}
+
 	switch p := &f.Partition; {
 	case f.Trigger != "" && a.Table(f.Trigger) == nil:
 		return fmt.Errorf("trigger: the app has no table %q", f.Trigger)
@@ -124,7 +141,7 @@ func (a *App) complete(f *Function) (err error) {
 		return errors.New("existing: only a trigger can begin with the existing records")
 	case len(f.Shared) > 0 && !f.Confined():
 		return errors.New("shared: the function is not confined to a partition, so it can access the whole app")
-	case p.Name != "" && (f.Trigger != "" || f.Schedule != ""):
+	case p.Name != "" && automatic:
 		return errors.New("partition: a trigger or a schedule cannot have one")
 	case p.Array || p.Missing != tables.Zero:
 		return fmt.Errorf("partition: the field %q cannot be optional or an array", p.Name)

@@ -11,8 +11,8 @@
 //	(null, 3, "visits", key...)          a counter
 //	(null, 4, ...)                       the records of deploys
 //
-// Tables, functions, triggers and schedules have names such as "tickets:seats". An app's code leaves out the name of the
-// app, as in ":seats", and calls the app's keyspace "". One module can therefore serve several apps.
+// Tables, functions, triggers and schedules have names such as "tickets:seats". An app's code leaves out the name of
+// the app, as in ":seats", and calls the app's keyspace "". One module can therefore serve several apps.
 package appfmt
 
 import "strings"
@@ -26,19 +26,20 @@ const (
 	Deploys     = Reserved + "\x19\x04"
 )
 
-// Mark is a key that every deploy writes. It tells an app's keyspace from others with partitioned tables, also for the user
-// of a partition, who may read only the definitions.
+// Mark is a key that every deploy writes. It distinguishes an app's keyspace from other keyspaces with partitioned
+// tables. It lies among the definitions, because a user with a grant on one partition may read nothing else outside it.
 const Mark = Definitions
 
-// A transaction that moves records into their partitions also deletes MoveKey, which is no tuple and never has a value.
-// Its changes then name MoveCause in place of a trigger (rule T61).
+// A transaction that moves records into their partitions also deletes MoveKey, which is not a valid tuple and never has
+// a value. The transaction's changes then have MoveCause as their cause, in place of the name of a trigger, so that
+// triggers do not take the move for deletions and inserts (rule T61).
 const (
 	MoveKey   = Definitions + "\xff"
 	MoveCause = "(move)"
 )
 
-// Unprotected reports whether a key belongs to a queue or a counter. No index depends on those, so the keyspace's protection
-// does not apply to them.
+// Unprotected reports whether a key belongs to a queue or a counter. No index depends on those, so the keyspace's
+// protection does not apply to them.
 func Unprotected(key []byte) bool {
 	area := string(key[:min(len(key), len(Queues))])
 	return area == Queues || area == Counters
@@ -55,8 +56,8 @@ func Split(name string) (app, member string, ok bool) {
 	return app, member, true
 }
 
-// Resolve returns the full name for one that an app's code uses: that of a member such as ":seats", or of the keyspace "".
-// It leaves other names as they are.
+// Resolve expands a name that an app's code uses: ":seats" becomes "APP:seats", and the keyspace "" becomes "APP". It
+// leaves other names as they are.
 func Resolve(app, name string) string {
 	if name == "" || name[0] == ':' {
 		return app + name

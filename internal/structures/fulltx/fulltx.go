@@ -18,8 +18,8 @@ type Tx interface {
 
 // Hooks surround each access to a transaction. They must not retain an Access or its slices.
 type Hooks interface {
-	// Before admits an access, and may clear its Reserve. It may replace the argument of a message, and the keyspaces of others.
-	// If it returns an error, the access reaches neither the transaction nor After.
+	// Before admits an access, and may clear its Reserve. It may replace the argument of a Send, and the keyspaces of
+	// other kinds of access. If it returns an error, the access reaches neither the transaction nor After.
 	Before(*Access) error
 	// After gets what the access has read, and the transaction's error, which it may replace but must not drop. If it
 	// returns an error, the caller gets no records.
@@ -56,11 +56,13 @@ type Access struct {
 }
 
 // Each calls f for each key of a batch, or else for the access itself, and stops at the first error.
-// To save an allocation, a stands for each key in turn. Of f's changes to a batch, only that of Reserve remains.
+// To save an allocation, it overwrites *a to describe each key in turn, and restores it at the end. Of the changes that
+// f makes for a key of a batch, only a change to Reserve is kept.
 func (a *Access) Each(f func(*Access) error) (err error) {
 	if !a.Batch {
 		return f(a)
 	}
+
 	whole := *a
 	for i, k := range whole.Keys {
 		*a = Access{Kind: whole.Kind, Reserve: whole.Reserve, Keyspace: k.Keyspace, Key: k.Key}

@@ -7,10 +7,10 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// ErrReadOnly is the error of the methods of ReadOnly that only writers need.
+// ErrReadOnly is the error with which the result of ReadOnly refuses an operation.
 var ErrReadOnly = errors.New("locus: a view can only get and scan records")
 
-// ReadOnly returns a transaction that refuses all but the methods of r.
+// ReadOnly returns a transaction that passes the methods of txn.Reader to r, and refuses all others.
 func ReadOnly(r txn.Reader) Tx { return readOnly{r} }
 
 type readOnly struct{ txn.Reader }

@@ -37,12 +37,16 @@ func (t *Table) UniqueValues(s Spec, record []byte) (values []string) {
 	return values
 }
 
-// Adapt returns a compact record in which the fields of the key and of the indexes have their types, as far as a file
-// without types can have meant that. It changes no valid value, and leaves those that it cannot convert.
+// Adapt converts the fields of the key and of the indexes in a compact record to their declared types. It is for
+// records from files without types, where "7" may mean 7. It changes neither a valid value nor one that it cannot
+// convert.
 func (s Spec) Adapt(record []byte) []byte {
 	for _, f := range s.Fields() {
 		at, _ := lookup(record, f.Name)
-		if f.Array && bytes.HasPrefix(at.raw, []byte(`"[`)) && json.Valid(rawjson.Unquote(at.raw)) { // as in a cell of a CSV file
+
+		// A cell of a CSV file has an array as a string that contains its JSON.
+		quotedArray := f.Array && bytes.HasPrefix(at.raw, []byte(`"[`)) && json.Valid(rawjson.Unquote(at.raw))
+		if quotedArray {
 			record = Field{}.rewrite(record, at.raw, rawjson.Unquote)
 			at, _ = lookup(record, f.Name)
 		}
@@ -53,13 +57,17 @@ func (s Spec) Adapt(record []byte) []byte {
 	return record
 }
 
-// adapt is Spec.Adapt for one value.
+// adapt converts one JSON value to the field's type, or returns it unchanged.
 func (f Field) adapt(value []byte) []byte {
 	if _, err := f.decode(value); err == nil {
 		return value
 	}
+
 	text, ok := f.textOf(value)
-	if raw := f.fromText(text); ok && json.Valid(raw) {
+	if !ok {
+		return value
+	}
+	if raw := f.fromText(text); json.Valid(raw) {
 		if _, err := f.decode(raw); err == nil {
 			return raw
 		}
@@ -77,6 +85,8 @@ func (f Field) textOf(raw []byte) (text string, ok bool) {
 	case raw[0] != '{':
 		return string(raw), raw[0] != '[' && string(raw) != "null"
 	}
+
+	// Extended JSON wraps a scalar in an object with one member, whose name gives the type.
 	wrapper, _ := unmarshal[map[string]json.RawMessage](raw)
 	for name, inner := range wrapper {
 		switch name {
@@ -91,7 +101,10 @@ func (f Field) textOf(raw []byte) (text string, ok bool) {
 			b, _ := unmarshal[struct{ Base64, SubType string }](inner)
 			text = b.Base64
 			ok = b.SubType != "" && f.Type == "bytes"
-			if id, _ := base64.StdEncoding.DecodeString(text); !ok && b.SubType == "04" && len(id) == len(tuple.UUID{}) {
+
+			// The subtype 04 is a UUID. A field of any type but bytes gets its usual text.
+			id, _ := base64.StdEncoding.DecodeString(text)
+			if !ok && b.SubType == "04" && len(id) == len(tuple.UUID{}) {
 				text = tuple.UUID(id).String()
 				ok = true
 			}

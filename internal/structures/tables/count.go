@@ -22,15 +22,18 @@ func (t *Table) Count(r txn.Reader, q Query) (int, error) {
 // skip removes up to n selected records from the beginning of the plan's span, and returns their number.
 //
 // Rule T46: A count or an offset passes exactly the records that a scan would yield.
-// It takes a key for a record only in a protected table. It still reads the record if the entry may have outlived it, if
-// the record may have another entry in the span, or if a zero within the bounds may stand for a missing value.
+// Only in a protected table does skip count a key without reading its record. Even there, it reads the record if the
+// index entry may have outlived it, if the record may have another entry in the span, or if a zero within the bounds
+// may stand for a missing value.
 //
 // Without it: the pages of a list do not add up to its count, and a record is on two of them.
 //
 // Tests: in internal/suites/tables, TestT46….
 func (p *plan) skip(r txn.Reader, n int) (skipped int, _ error) {
+	keysMatchRecords := p.by == nil || !p.expiring() && !p.repeats
 	counting := *p
-	counting.span.KeysOnly = p.Protected && (p.by == nil || !p.expiring() && !p.repeats)
+	counting.span.KeysOnly = p.Protected && keysMatchRecords
+
 	var last []byte
 	err := counting.walk(r, min(n, skipBatch), func(position []byte, row *Row) bool {
 		last = position
@@ -42,6 +45,7 @@ func (p *plan) skip(r txn.Reader, n int) (skipped int, _ error) {
 	if err != nil || last == nil {
 		return 0, err
 	}
+
 	p.span = p.area().beyond(p.span, last)
 	return skipped, nil
 }

@@ -6,11 +6,11 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// manyBytes bounds the result of GetMany without a mapping, which a node may have to hold.
+// manyBytes bounds the result of GetMany for a handle without a mapping, which may be serving a request on a node.
 const manyBytes = 16 << 20
 
-// GetMany is GetBy for up to MaxPageSize keys. It returns a row for each, which is nil if there is no such record. It reads
-// the definition once and the records in batches, but an index takes a scan for each key.
+// GetMany is like GetBy for up to MaxPageSize keys. It returns a row for each key, or nil if there is no such record.
+// It reads the definition once and the records in batches, but needs a scan for each key that it looks up in an index.
 func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error) {
 	if len(keys) > MaxPageSize {
 		return nil, t.Errorf(ErrInvalid, "%d keys are given, and the limit is %d", len(keys), MaxPageSize)
@@ -19,8 +19,9 @@ func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error
 	if err != nil {
 		return nil, err
 	}
+
 	var positions []txn.Record
-	var owners []int // for each position, the number of its key
+	var owners []int // for each position, the index in keys of the key that has led to it
 	for i, key := range keys {
 		found, err := p.positionsOf(r, key)
 		if err != nil {
@@ -31,6 +32,8 @@ func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error
 			owners = append(owners, i)
 		}
 	}
+
+	// Each key gets the row of the first of its positions that is selected.
 	rows := make([]*Row, len(keys))
 	size := 0
 	for batch := range slices.Chunk(positions, t.recordBatch()) {
@@ -39,8 +42,10 @@ func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error
 			return nil, err
 		}
 		for i, record := range records {
-			if size += len(record.Value); t.mapping == nil && size > manyBytes {
-				return nil, t.Errorf(ErrInvalid, "the records have more than %d MiB; ask for fewer at a time", manyBytes>>20)
+			size += len(record.Value)
+			if t.mapping == nil && size > manyBytes {
+				return nil, t.Errorf(ErrInvalid,
+					"the records have more than %d MiB; ask for fewer at a time", manyBytes>>20)
 			}
 			if rows[owners[i]] == nil {
 				if rows[owners[i]], err = p.selected(batch[i].Key, record); err != nil {
@@ -53,13 +58,14 @@ func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error
 	return rows, nil
 }
 
-// positionsOf returns the stored key for a primary key, or the entries with some values in a unique index. There are
-// several only if writes have bypassed the index.
+// positionsOf returns the stored key for a primary key, or the entries that have the values in a unique index. There
+// are several entries only if writes have bypassed the index.
 func (p plan) positionsOf(r txn.Reader, values []any) ([]txn.Record, error) {
 	if p.by == nil {
 		key, err := p.keyOf(values)
 		return []txn.Record{{Key: key}}, err
 	}
+
 	if err := p.checkLookup(values); err != nil {
 		return nil, err
 	}
@@ -73,7 +79,8 @@ func (p plan) positionsOf(r txn.Reader, values []any) ([]txn.Record, error) {
 // checkLookup returns an error unless values identify at most one record in the plan's index.
 func (p plan) checkLookup(values []any) error {
 	if !p.by.Unique || len(values) != len(p.by.Fields) {
-		return p.Errorf(ErrInvalid, "a lookup needs a unique index and a value for each field; %q is %s", p.by.Name, p.by.Shape())
+		return p.Errorf(ErrInvalid,
+			"a lookup needs a unique index and a value for each field; %q is %s", p.by.Name, p.by.Shape())
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Patch is Update with a JSON merge patch (RFC 7386). The fields of the key and of the indexes are matched as in lookup,
+// Patch updates a record with a JSON merge patch (RFC 7386). It matches the names of declared fields as lookup does,
 // so the patch {"email":null} removes the member "Email" if that is what an index has read.
 func (t *Table) Patch(tx txn.Tx, key []any, patch *Row) (*Row, error) {
 	return t.Update(tx, key, func(old *Row) (*Row, error) {
@@ -24,8 +24,8 @@ func (t *Table) Patch(tx txn.Tx, key []any, patch *Row) (*Row, error) {
 	})
 }
 
-// ReplaceFields is Update that gives some fields of a record exactly their values in another. Unlike Patch, it does not
-// merge objects, and stores null. It matches names as Patch does.
+// ReplaceFields updates a record by setting each member of fields to exactly its value there. Unlike Patch, it does not
+// merge nested objects, and it stores a null instead of removing the member. It matches names as Patch does.
 func (t *Table) ReplaceFields(tx txn.Tx, key []any, fields *Row) (*Row, error) {
 	return t.Update(tx, key, func(old *Row) (*Row, error) {
 		changes := object{}
@@ -42,6 +42,7 @@ func (t *Table) ReplaceFields(tx txn.Tx, key []any, fields *Row) (*Row, error) {
 // maxPatchDepth bounds the work of mergePatch, which decodes a nested object again at each level.
 const maxPatchDepth = 32
 
+// object has the members of a JSON object by their names.
 type object map[string]json.RawMessage
 
 // mergePatch applies a compact patch to the value at a path in a record. Numbers keep their text.
@@ -52,10 +53,11 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 	if len(path) == maxPatchDepth {
 		return nil, fmt.Errorf(`the field "set" has more than %d levels of objects`, maxPatchDepth)
 	}
+
 	changes := object{}
 	members := object{}
 	changes.read(patch)
-	members.read(target) // the patch replaces what is not an object
+	members.read(target) // a target that is not an object has no members, so the patch replaces it
 	for name, change := range changes {
 		name = s.spelling(path, name, members, changes)
 		merged, err := s.mergePatch(members[name], change, append(path, name))
@@ -79,6 +81,7 @@ func (o object) read(value []byte) {
 	}
 }
 
+// hasFolded reports whether the object has a member with the name, if case is ignored.
 func (o object) hasFolded(name string) bool {
 	for member := range o {
 		if strings.EqualFold(member, name) {
@@ -104,16 +107,19 @@ func (o object) appendTo(b []byte) []byte {
 	return append(bytes.TrimSuffix(b, []byte(",")), '}')
 }
 
-// spelling returns the member that a name in a patch stands for. That is the name itself, unless it matches one declared
-// field, which the record spells in another case that the patch does not use.
+// spelling returns the name of the member that a name in a patch refers to. That is usually the name itself. But if the
+// name matches one declared field, and the record has that field in another case that the patch does not use, it is the
+// record's spelling. members and changes are the objects at path in the record and in the patch.
 func (s *Spec) spelling(path []string, name string, members, changes object) string {
 	if members[name] != nil {
 		return name
 	}
-	if len(members) <= 32 && !members.hasFolded(name) { // longer searches would take quadratic time
+	// This shortcut is only for small objects, because a search for each name of a patch takes quadratic time.
+	if len(members) <= 32 && !members.hasFolded(name) {
 		return name
 	}
 
+	// Find how the definition spells the name at this path.
 	var declared []string
 	for _, field := range s.Names() {
 		parts := strings.Split(field, ".")
@@ -121,7 +127,10 @@ func (s *Spec) spelling(path []string, name string, members, changes object) str
 			declared = append(declared, parts[len(path)])
 		}
 	}
-	if declared = slices.Compact(declared); len(declared) == 1 {
+	declared = slices.Compact(declared)
+
+	// Among the record's spellings, prefer the declared one.
+	if len(declared) == 1 {
 		for _, member := range append(declared, members.names()...) {
 			if strings.EqualFold(member, name) && members[member] != nil && changes[member] == nil {
 				return member

@@ -13,14 +13,16 @@ import (
 
 const (
 	defaultPageSize = 100
-	// MaxPageSize records, with their entries, are half of what a transaction may read.
+	// MaxPageSize bounds the records of a page. With their index entries, they are half of what a transaction may read.
 	MaxPageSize = 5000
-	// Without a mapping, a page may be for a node to hold. It is then read in small batches, and ends after pageBytes.
+	// A handle without a mapping may be serving a request on a node, whose memory must be bounded. It therefore reads
+	// smallBatch records at a time, and ends a page once that exceeds pageBytes.
 	smallBatch = 128
 	pageBytes  = 4 << 20
 )
 
-// recordBatch returns the most records that are read at a time. A page reads one more than it returns.
+// recordBatch returns the most records that are read at a time. List reads one more record than it returns, to find out
+// whether another page follows.
 func (t *Table) recordBatch() int {
 	if t.mapping == nil {
 		return smallBatch
@@ -30,17 +32,24 @@ func (t *Table) recordBatch() int {
 
 // Get returns the record with a primary key, or ErrNotFound.
 func (t *Table) Get(r txn.Reader, key []any) (*Row, error) {
-	var missing error
-	if guess, _ := t.Guess(); t.mapping != nil && !guess.Colocated { // a mapping needs no definition for a record that it finds
+	// A mapping declares the primary key, so the record can be looked up before the definition is read. If the record
+	// is there, the definition is not needed.
+	var notFound error
+	guess, _ := t.Guess()
+	if t.mapping != nil && !guess.Colocated {
 		row, err := t.assuming(guess).get(r, key)
 		if !errors.Is(err, ErrNotFound) {
 			return row, err
 		}
-		missing = err
+		notFound = err
 	}
+
 	d, _, err := t.loadNear(r, func(s Spec) []byte { return t.partitionOfKey(s, key) })
-	if err != nil || missing != nil && !d.Colocated {
-		return nil, cmp.Or(err, missing)
+	if err != nil {
+		return nil, err
+	}
+	if notFound != nil && !d.Colocated { // the lookup above has assumed the right layout
+		return nil, notFound
 	}
 	return scope{Table: t, definition: d}.get(r, key)
 }
@@ -69,6 +78,8 @@ func (t *Table) GetBy(r txn.Reader, index string, values []any) (found *Row, _ e
 	if err := p.checkLookup(values); err != nil {
 		return nil, err
 	}
+
+	// Stop at the first entry whose record is selected.
 	err = p.walk(r, 1, func(_ []byte, row *Row) bool {
 		found = row
 		return row == nil
@@ -80,19 +91,22 @@ func (t *Table) GetBy(r txn.Reader, index string, values []any) (found *Row, _ e
 }
 
 // List returns a page of the records that a query selects, and the cursor of the next page unless this is the last.
-// In the same transaction, the cursor continues without the writes that were made after the first page.
+// Within one transaction, later pages do not see the writes that it has made since the first page.
 func (t *Table) List(r txn.Reader, q Query) (rows []*Row, next string, _ error) {
 	return t.list(r, q, func(row *Row) bool { return row != nil })
 }
 
-// Step is List for a pass in many transactions. The records that it reads but leaves out count toward the limit, so a page
-// that is not the last can be empty.
+// Step is like List, for a pass over a table in many transactions. The records that it reads but does not select also
+// count toward the limit, which bounds the reads of each transaction. A page can thus be empty without being the last.
 func (t *Table) Step(r txn.Reader, q Query) (rows []*Row, next string, _ error) {
 	return t.list(r, q, func(*Row) bool { return true })
 }
 
+// list implements List and Step. counts reports whether a row counts toward the limit. It gets nil for a position that
+// the query does not select.
 func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row, next string, _ error) {
-	if q.Limit = cmp.Or(q.Limit, defaultPageSize); q.Limit > MaxPageSize {
+	q.Limit = cmp.Or(q.Limit, defaultPageSize)
+	if q.Limit > MaxPageSize {
 		return nil, "", t.Errorf(ErrInvalid, "a page has at most %d records", MaxPageSize)
 	}
 	p, err := t.plan(r, q)
@@ -100,22 +114,27 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 		return nil, "", err
 	}
 	p.began = undolog.Of(r).Begin(q.Cursor)
-	var last []byte
-	count := 0
-	size := 0
+
+	var last []byte // the last position that has counted
+	var count, size int
 	err = p.walk(r, q.Limit+1, func(position []byte, row *Row) bool {
 		if !counts(row) {
 			return true
 		}
-		if count == q.Limit || t.mapping == nil && size > pageBytes {
-			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, p.cursorArea().place(p.area().logical(last)))))
+
+		// If the page is full, this position shows that another page follows.
+		tooLarge := t.mapping == nil && size > pageBytes
+		if count == q.Limit || tooLarge {
+			cursor := slices.Concat(p.digest, p.cursorArea().place(p.area().logical(last)))
+			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(cursor))
 			return false
 		}
-		count = count + 1
+
+		count++
 		last = position
 		if row != nil {
 			rows = append(rows, row)
-			size = size + len(row.JSON)
+			size += len(row.JSON)
 		}
 		return true
 	})
@@ -125,77 +144,92 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 	return rows, next, nil
 }
 
-// Scan yields the records that a query selects. An error ends the sequence. The scan does not see the writes of its
-// loop. If a program's own wrapper of the transaction hides the undo log, the scan still yields no record twice.
+// Scan yields the records that a query selects. An error ends the sequence. The scan does not see the writes that the
+// caller's loop makes. If a program's own wrapper of the transaction hides the undo log, the scan can see them, but
+// still yields no record twice.
 func (t *Table) Scan(r txn.Reader, q Query) iter.Seq2[*Row, error] {
 	return func(yield func(*Row, error) bool) {
 		p, err := t.plan(r, q)
-		if err == nil {
-			p.began = undolog.Of(r).Begin(q.Cursor)
-			_, writable := r.(txn.Tx)
-			// a transaction's limit on reads bounds seen
-			n := 0
-			seen := make(map[string]bool)
-			err = p.walk(r, min(cmp.Or(q.Limit, defaultPageSize), MaxPageSize), func(_ []byte, row *Row) bool {
-				if row == nil || seen[string(row.key)] {
-					return true
-				}
-				n++
-				if writable {
-					seen[string(row.key)] = true
-				}
-				return yield(row, nil) && n != q.Limit
-			})
+		if err != nil {
+			yield(nil, err)
+			return
 		}
+		p.began = undolog.Of(r).Begin(q.Cursor)
+
+		// Without an undo log, a write can move a record ahead of the scan, so a scan in a transaction remembers the
+		// keys that it has yielded. The transaction's limit on reads bounds their number.
+		_, writable := r.(txn.Tx)
+		seen := make(map[string]bool)
+
+		count := 0
+		batch := min(cmp.Or(q.Limit, defaultPageSize), MaxPageSize)
+		err = p.walk(r, batch, func(_ []byte, row *Row) bool {
+			if row == nil || seen[string(row.key)] {
+				return true
+			}
+			count++
+			if writable {
+				seen[string(row.key)] = true
+			}
+			return yield(row, nil) && count != q.Limit // a Limit of 0 is never reached
+		})
 		if err != nil {
 			yield(nil, err)
 		}
 	}
 }
 
-// Keys yields the stored keys of the records that a query selects, and ignores its Limit. With an index it reads only
-// the entries, so a key may have no record, or one that does not match, and is repeated for each element of an array.
+// Keys yields the stored keys of the records that a query selects, and ignores its Limit. With an index, it reads only
+// the entries. A key may then belong to a record that is missing or does not match, and an index on an array yields a
+// key once for each matching element.
 func (t *Table) Keys(r txn.Reader, q Query) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		p, err := t.plan(r, q)
-		for more := err == nil; more; {
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+
+		p.span.Limit = 1024
+		for more := true; more; {
 			var found []txn.Record
-			p.span.Limit = 1024
-			found, p.span, more, err = p.area().page(r, p.span)
+			if found, p.span, more, err = p.area().page(r, p.span); err != nil {
+				yield(nil, err)
+				return
+			}
 			for _, record := range found {
 				if p.by != nil {
-					record.Key = p.recordKey(p.by, record.Key)
+					record.Key = p.recordKey(p.by, record.Key) // nil if the entry is malformed
 				}
 				if record.Key != nil && !yield(record.Key, nil) {
 					return
 				}
 			}
 		}
-		if err != nil {
-			yield(nil, err)
-		}
 	}
 }
 
-// Spans calls visit with spans that contain all keys which the pages of a query can read.
+// Spans calls visit with spans that together contain all keys that the pages of a query can read.
 func (t *Table) Spans(r txn.Reader, q Query, visit func(keyspace string, s txn.Span) error) error {
 	q.Offset = 0
 	p, err := t.plan(r, q)
 	if err != nil {
 		return err
 	}
+
 	keyspace, key := t.definitionKey()
 	err = visit(keyspace, txn.Prefix(key))
 	if err == nil {
 		err = visit(p.area().keyspace, p.span)
 	}
+	// An entry of an index that is not local can refer to any record of the table.
 	if err == nil && p.by != nil && !p.by.Local {
 		err = visit(t.keyspace, p.records().rest(nil, 0))
 	}
 	return err
 }
 
-// fetch reads the values of those records that have a key, in one batch. A missing record has the value nil.
+// fetch sets the Value of each record that has a Key, with one batched read. The Value of a missing record is nil.
 func (t *Table) fetch(r txn.Reader, records []txn.Record) error {
 	keys := make([]txn.Key, 0, len(records))
 	for _, record := range records {
@@ -206,6 +240,7 @@ func (t *Table) fetch(r txn.Reader, records []txn.Record) error {
 	if len(keys) == 0 {
 		return nil
 	}
+
 	values, err := r.GetMany(keys...)
 	if err != nil {
 		return err

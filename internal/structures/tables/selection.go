@@ -4,8 +4,8 @@ import "slices"
 
 // This file tells queries, watches and jobs where the records of a table are.
 
-// Condition returns the expression of the query language that selects the table's records in their keyspace. It is empty
-// if they have the keyspace to themselves.
+// Condition returns the expression of the query language that selects the table's records in their keyspace. It is
+// empty if they have the keyspace to themselves.
 func (t *Table) Condition() string {
 	if !t.Partitioned() {
 		return ""
@@ -23,10 +23,14 @@ func (t *Table) KeyAt(key []byte) []any { return unpacked(t.spread().logical(key
 // definition. While s.Moving is set, the elements must be a whole key.
 func (t *Table) Prefix(s Spec, elements []byte) []byte { return t.recordsIn(s).place(elements) }
 
-// PartitionPrefix returns the prefix of the partition with a value, or nil if none is given. REQUIRES: t has a mapping.
+// PartitionPrefix returns the prefix of the partition with a value, or nil if no value is given.
+//
+// REQUIRES: t has a mapping, whose primary key gives the type of the value.
 func (t *Table) PartitionPrefix(value []any) ([]byte, error) {
-	if len(value) > 1 || len(value) == 1 && !t.Partitioned() {
-		return nil, t.Errorf(ErrInvalid, "%d values are given for a partition; a partitioned table takes one, and others none", len(value))
+	tooMany := len(value) > 1 || len(value) == 1 && !t.Partitioned()
+	if tooMany {
+		return nil, t.Errorf(ErrInvalid,
+			"%d values are given for a partition; a partitioned table takes one, and others none", len(value))
 	}
 	prefix, err := t.packValues(&Index{Fields: t.mapping.Spec.Key}, value)
 	if err != nil {
@@ -41,7 +45,8 @@ func (f Field) Element(value any) (any, error) { return f.convert(value) }
 // Zero returns the tuple element for the zero value of the field's type.
 func (f Field) Zero() any { return zeros[f.Type] }
 
-// SpecBy is Describe for a caller that has only the Get of a txn.Reader. It returns the zero Spec if there is no such table.
+// SpecBy is like Describe, for a caller that has only the Get of a txn.Reader. It returns the zero Spec if there is no
+// such table.
 func (t *Table) SpecBy(get func(keyspace string, key []byte) ([]byte, bool, error)) (Spec, error) {
 	raw, found, err := get(t.definitionKey())
 	if err != nil || !found {
@@ -50,17 +55,18 @@ func (t *Table) SpecBy(get func(keyspace string, key []byte) ([]byte, bool, erro
 	return specOf(t.parse(raw))
 }
 
-// TypesOf returns the types of the fields of a table's key and its ready indexes, by their names. It leaves out arrays and
-// opaque fields, and returns nil if there is no such table. get is as in txn.Reader.
+// TypesOf returns the types of the fields of a table's key and its ready indexes, by their names. It leaves out arrays
+// and opaque fields, and returns nil if there is no such table. get is as in txn.Reader.
 func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, error)) (map[string]string, error) {
 	t, err := Open(name)
-	if err != nil {
+	if err != nil { // no table can have this name
 		return nil, nil
 	}
 	spec, err := t.SpecBy(get)
-	if spec.Key == nil {
+	if err != nil || spec.Key == nil {
 		return nil, err
 	}
+
 	types := map[string]string{}
 	for _, x := range append([]Index{{Fields: spec.Key, State: Ready}}, spec.Indexes...) {
 		for _, f := range x.Fields {

@@ -9,9 +9,9 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Keys, indexes and requirements take a member whose name has another case for a declared field, as encoding/json does.
-// The code of an app in JavaScript does not, so the tables of an app store such a member under the declared name. Other
-// tables keep the written name, because their programs may read it.
+// Keys, indexes and required fields ignore case when they match a member of a record to a declared field, as
+// encoding/json does. JavaScript code does not ignore case, so the tables of an app store such a member under the
+// declared name. Other tables keep the name as it was written, because their programs may read it by that name.
 
 // miscased is a member of a record whose name has another case than in the definition.
 type miscased struct {
@@ -28,8 +28,9 @@ func (s Spec) Names() []string {
 	return names
 }
 
-// Respell returns a valid JSON object in which fields have the given names exactly, and the written names that it has
-// replaced, by their declared ones. It leaves a field that the record has in several cases. It does not modify record.
+// Respell renames the members of a valid JSON object that differ only in case from the given names. changed maps each
+// declared name to the spelling that it has replaced. Respell skips a field that the record has in several cases. It
+// does not modify record.
 func Respell(record []byte, names []string) (_ []byte, changed map[string]string) {
 	for _, name := range names {
 		for { // each pass corrects one part of a name such as address.city
@@ -49,7 +50,9 @@ func Respell(record []byte, names []string) (_ []byte, changed map[string]string
 
 // rename returns a copy of the record in which the member has its declared name.
 func (m *miscased) rename(record []byte) []byte {
-	closing := bytes.LastIndexByte(record[:cap(record)-cap(m.value)], '"')
+	// Search backward from the member's value for the quotes around its name.
+	valueOffset := cap(record) - cap(m.value)
+	closing := bytes.LastIndexByte(record[:valueOffset], '"')
 	opening := bytes.LastIndexByte(record[:closing], '"')
 	for record[opening-1] == '\\' { // the quote is part of the name
 		opening = bytes.LastIndexByte(record[:opening], '"')
@@ -57,14 +60,14 @@ func (m *miscased) rename(record []byte) []byte {
 	return slices.Concat(record[:opening], rawjson.AppendQuoted(nil, m.declared), record[closing+1:])
 }
 
-// Verbatim returns a handle that stores names as they are written. An app's own code uses it: if that code spells a field
-// otherwise than its definition does, it also reads it so.
+// Verbatim returns a handle that stores names as they are written. An app's own code uses it, because code that writes
+// a field in another case than the definition also reads the field in that case.
 func (t Table) Verbatim() *Table {
 	t.verbatim = true
 	return &t
 }
 
-// BelongsToApp reports whether the table with a definition is an app's.
+// BelongsToApp reports whether the table, whose definition is s, is part of an app.
 func (t *Table) BelongsToApp(r txn.Reader, s Spec) (bool, error) {
 	if !t.Partitioned() || s.Colocated {
 		return s.Colocated, nil

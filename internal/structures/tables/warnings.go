@@ -9,15 +9,20 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Warnings describes those of the indexes that probably leave out records which their author expects in them. It reads records
-// until it has seen every field of the indexes, in small snapshots. It adds ArrayWarning if that applies.
+// Warnings returns a message for each sign that one of the indexes leaves out records that its author expects in it: a
+// sparse index that omits zeros, or a field that no record has. It reads records in small snapshots until it has seen
+// every field of the indexes. It adds ArrayWarning if an index has an array.
 func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes ...Index) (warnings []string, _ error) {
 	var unseen []Field
 	for _, x := range indexes {
 		for _, f := range x.WithKeyTypes(key).Fields {
-			if x.Sparse && !f.Array && f.Missing != Null && !(t.Partitioned() && f == key[0]) {
-				warnings = append(warnings, fmt.Sprintf("the sparse index %q also leaves out records whose field %q has the zero value of "+
-					"its type, such as 0, false or \"\"; to leave out only missing values, declare it as %s", x.Name, f.Name, Field{Name: f.Name, Type: f.Type, Missing: Null}))
+			// The field of the partition gets no warning, because it cannot be declared as optional.
+			omitsZeros := x.Sparse && !f.Array && f.Missing != Null
+			if omitsZeros && !(t.Partitioned() && f == key[0]) {
+				warnings = append(warnings, fmt.Sprintf(
+					"the sparse index %q also leaves out records whose field %q has the zero value of "+
+						"its type, such as 0, false or \"\"; to leave out only missing values, declare it as %s",
+					x.Name, f.Name, Field{Name: f.Name, Type: f.Type, Missing: Null}))
 			}
 			if f.Array && !slices.Contains(warnings, ArrayWarning) {
 				warnings = append(warnings, ArrayWarning)
@@ -27,8 +32,11 @@ func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes .
 			}
 		}
 	}
+
+	// Search the table for the fields.
 	empty := true
-	for start := []byte{}; start != nil && len(unseen) > 0; {
+	start := []byte{} // nil at the end of the table
+	for start != nil && len(unseen) > 0 {
 		var records []txn.Record
 		err := run.View(ctx, func(r txn.Reader) error {
 			d, err := t.load(r)
@@ -40,6 +48,7 @@ func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes .
 		if err != nil {
 			return nil, err
 		}
+
 		for _, record := range records {
 			if _, err := t.decodeJSON(record.Value); err == nil {
 				empty = false
@@ -50,8 +59,12 @@ func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes .
 			}
 		}
 	}
-	for i := 0; i < len(unseen) && !empty; i++ {
-		warnings = append(warnings, fmt.Sprintf("no record has the indexed field %q", unseen[i].Name))
+
+	if empty { // a table without valid records says nothing about the fields
+		return warnings, nil
+	}
+	for _, f := range unseen {
+		warnings = append(warnings, fmt.Sprintf("no record has the indexed field %q", f.Name))
 	}
 	return warnings, nil
 }

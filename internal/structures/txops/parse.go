@@ -14,6 +14,7 @@ func Parse(text []byte, v any) error {
 	if op, ok := v.(*Op); ok && op.parseUsual(text) {
 		return nil
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(v); err != nil {
@@ -25,8 +26,8 @@ func Parse(text []byte, v any) error {
 	return nil
 }
 
-// parseUsual decodes the operations that procedures commonly make, in a third of the time of encoding/json. It leaves all
-// others, and all errors, to that package.
+// parseUsual decodes the operations that procedures commonly make, in a third of the time of encoding/json. For any
+// other text, valid or not, it returns false and leaves o unchanged.
 func (o *Op) parseUsual(text []byte) bool {
 	if !json.Valid(text) || text[0] != '{' {
 		return false
@@ -41,40 +42,50 @@ func (o *Op) parseUsual(text []byte) bool {
 	return true
 }
 
-func (o *Op) setArgument(name, value []byte) (ok bool) {
-	text, ok := rawjson.Verbatim(value)
-	switch isArray := value[0] == '['; {
-	case string(name) == "op":
+// setArgument sets the field for one member of an operation. It returns false if the member needs encoding/json.
+func (o *Op) setArgument(name, value []byte) bool {
+	text, isPlainString := rawjson.Verbatim(value)
+	isArray := value[0] == '['
+
+	switch string(name) {
+	case "op":
 		o.Op = string(text)
-	case string(name) == "table":
+		return isPlainString
+	case "table":
 		o.Table = string(text)
-	case string(name) == "index":
+		return isPlainString
+	case "index":
 		o.Index = string(text)
-	case string(name) == "keyspace":
+		return isPlainString
+	case "keyspace":
 		o.Keyspace = string(text)
-	case string(name) == "queue":
+		return isPlainString
+	case "queue":
 		o.Queue = string(text)
-	case string(name) == "record":
+		return isPlainString
+	case "record":
 		o.Record = value
-		ok = true
-	case string(name) == "set":
+		return true
+	case "set":
 		o.Set = value
-		ok = true
-	case string(name) == "payload":
+		return true
+	case "payload":
 		o.Payload = value
-		ok = true
-	case string(name) == "key" && isArray:
-		o.Key = rawjson.Elements(value)
-		ok = true
-	case string(name) == "equal" && isArray:
-		o.Equal = rawjson.Elements(value)
-		ok = true
-	case string(name) == "limit":
+		return true
+	case "key":
+		if isArray {
+			o.Key = rawjson.Elements(value)
+		}
+		return isArray
+	case "equal":
+		if isArray {
+			o.Equal = rawjson.Elements(value)
+		}
+		return isArray
+	case "limit":
 		n, err := strconv.Atoi(string(value))
 		o.Limit = n
-		ok = err == nil
-	default:
-		return false
+		return err == nil
 	}
-	return ok
+	return false
 }

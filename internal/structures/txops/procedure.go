@@ -8,11 +8,12 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Refused is the code of the function error with which Procedure reports a *Refusal. Its message is the refusal as JSON.
+// Refused is the code of the function error with which Procedure reports a *Refusal. Its message is the refusal as
+// JSON.
 const Refused = 1
 
-// DoList is DoAll for the argument and the result of Procedure, which are JSON arrays. Its codec is raw, so that records
-// keep their text.
+// DoList implements Procedure: it runs a JSON array of operations with DoAll, and returns a JSON array of their
+// results. The procedure's codec is raw, so that records keep their text.
 func DoList(tx txn.Tx, list []byte) ([]byte, error) {
 	var ops []Op
 	if err := Parse(list, &ops); err != nil {
@@ -44,7 +45,8 @@ func EncodeList(table string, q tables.Query) ([]byte, error) {
 	}{table, q.Index, q.Equal, q.From, q.After, q.Through, q.Before, q.Reverse, q.Limit, q.Cursor})
 }
 
-// ListColocated runs the result of EncodeList. It returns nothing if the page has a warning or the table has partitions.
+// ListColocated runs an operation from EncodeList, and returns the JSON of the page. It returns nil if the page has a
+// warning or the table is not colocated.
 func ListColocated(r txn.Reader, text []byte) ([]byte, error) {
 	var o Op
 	if err := Parse(text, &o); err != nil {
@@ -54,13 +56,19 @@ func ListColocated(r txn.Reader, text []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	page, err := List(r, t, o.query())
-	if seen, _ := t.Guess(); err != nil || page.Warning != "" || !seen.Colocated {
+	if err != nil {
 		return nil, err
+	}
+	seen, _ := t.Guess() // List has just read the definition
+	if page.Warning != "" || !seen.Colocated {
+		return nil, nil
 	}
 	return page.JSON(), nil
 }
 
+// joined returns the JSON array of the values.
 func joined(values []json.RawMessage) []byte {
 	size := len("[]")
 	for _, v := range values {

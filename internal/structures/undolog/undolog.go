@@ -1,5 +1,6 @@
-// Package undolog keeps the values that the table writes of one transaction have replaced, so that a scan of a table can
-// read all its pages as of its beginning. Otherwise a loop that raises an indexed price would meet its records again.
+// Package undolog keeps the values that the table writes of one transaction have replaced, so that a scan of a table
+// can read all its pages as of its beginning. Otherwise a loop that raises an indexed price would meet its records
+// again.
 //
 // A log records nothing before the first scan. It holds only records that the transaction has read, and their index
 // entries, so the limits of the transaction bound it.
@@ -116,7 +117,9 @@ func (m Mark) Written(keyspace string, start, end []byte) iter.Seq[[]byte] {
 	}
 	return func(yield func([]byte) bool) {
 		for _, r := range later {
-			if k := r.key.key; r.keyspace == keyspace && string(start) <= k && k < string(end) && !yield([]byte(k)) {
+			k := r.key.key
+			inSpan := r.keyspace == keyspace && string(start) <= k && k < string(end)
+			if inSpan && !yield([]byte(k)) {
 				return
 			}
 		}

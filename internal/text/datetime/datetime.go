@@ -27,8 +27,8 @@ var layoutParts = [][]string{
 	{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST"},
 }
 
-// A number is a Unix time only if that lies between these seconds, in the years 1990 to 2199. It can then be taken
-// neither for one in another unit, nor for a date that is written as digits.
+// A number counts as a Unix time only if it falls between these seconds, in the years 1990 to 2199. Within these
+// bounds, it can be mistaken neither for a Unix time in another unit, nor for a date that is written as digits.
 const (
 	firstSecond = 631_152_000
 	lastSecond  = 7_258_118_400
@@ -48,9 +48,10 @@ func (p *Parser) Parse(text string) (time.Time, bool) {
 		}
 	}
 
+	// Remove the parts that no layout has.
 	text, _, _ = strings.Cut(text, " M=")                        // the reading of the monotonic clock, as Go prints it
 	text, _, _ = strings.Cut(strings.TrimPrefix(text, "["), "[") // the name of a zone after its offset, as in Java
-	text = strings.TrimSuffix(text, "]")                         // with the bracket before, as in Apache's logs
+	text = strings.TrimSuffix(text, "]")                         // Apache's logs enclose the time in brackets
 	text = strings.TrimSuffix(strings.TrimSuffix(text, " UTC"), " GMT")
 
 	t, err := time.Parse(cmp.Or(p.layout, time.RFC3339), text)
@@ -59,7 +60,7 @@ func (p *Parser) Parse(text string) (time.Time, bool) {
 		t, ok = p.search(text, "", layoutParts)
 	}
 
-	// Many numbers have the digits of a date in a distant year.
+	// Many numbers happen to have the digits of a date in a distant year, so a number must give a plausible time.
 	if strings.Trim(text, "0123456789") == "" {
 		return t, ok && Plausible(t)
 	}
@@ -78,7 +79,8 @@ func (p *Parser) search(text, prefix string, parts [][]string) (time.Time, bool)
 			return t, true
 		}
 
-		// An error without an element of the layout means that all of them fit the beginning of the text.
+		// If the error names no element of the layout, the whole layout fits the beginning of the text. The next part
+		// may then fit the rest.
 		if e, ok := errors.AsType[*time.ParseError](err); ok && e.LayoutElem == "" && len(parts) > 1 {
 			if t, ok := p.search(text, prefix+part, parts[1:]); ok {
 				return t, true

@@ -14,7 +14,8 @@ func Members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		for name, rest := next(object); name != nil; name, rest = next(rest) {
 			var value []byte
-			if value, rest = next(rest); !yield(Unquote(name), value) {
+			value, rest = next(rest)
+			if !yield(Unquote(name), value) {
 				return
 			}
 		}
@@ -30,17 +31,23 @@ func Elements(array []byte) []json.RawMessage {
 	return all
 }
 
-// next returns the value after an opening bracket, a colon or a comma, or nil at the end of the enclosing value.
+// next skips the opening bracket, colon or comma with which b begins, and returns the value that follows. It returns
+// nil at the end of the enclosing object or array.
 func next(b []byte) (value, rest []byte) {
-	if b = skipSpace(b); closes(b[0]) {
+	b = skipSpace(b)
+	if closes(b[0]) {
 		return nil, nil
 	}
-	if b = skipSpace(b[1:]); closes(b[0]) {
+	b = skipSpace(b[1:])
+	if closes(b[0]) { // the object or array is empty
 		return nil, nil
 	}
-	for i, depth := 0, 0; ; i++ {
+
+	// The value ends at the first delimiter or space that is outside its strings and brackets.
+	depth := 0
+	for i := 0; ; i++ {
 		switch c := b[i]; {
-		case c == '"':
+		case c == '"': // skip to the closing quote
 			for i++; b[i] != '"'; i++ {
 				if b[i] == '\\' {
 					i++
@@ -85,9 +92,11 @@ func Unquote(quoted []byte) []byte {
 
 // AppendQuoted appends a string as encoding/json does, but without the escapes for HTML.
 func AppendQuoted(b []byte, s string) []byte {
-	if !strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }) {
+	mayNeedEscape := func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }
+	if !strings.ContainsFunc(s, mayNeedEscape) {
 		return append(append(append(b, '"'), s...), '"')
 	}
+
 	out := bytes.NewBuffer(b)
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)

@@ -20,7 +20,9 @@ func KeepUnknown[T any](stored []byte, decoded any, updated []byte) []byte {
 	if bytes.Equal(merged, updated) {
 		return merged
 	}
-	// An UnmarshalJSON method may read fields that are never written, such as former names. They must not undo the update.
+
+	// An UnmarshalJSON method may read fields that are never written, such as former names. Such a field must not undo
+	// the update, so use the merged record only if the program reads it as the updated one.
 	if record := new(T); exactjson.Unmarshal(merged, record) == nil {
 		if again, err := json.Marshal(record); err == nil && bytes.Equal(again, updated) {
 			return merged
@@ -31,15 +33,17 @@ func KeepUnknown[T any](stored []byte, decoded any, updated []byte) []byte {
 
 type object = map[string]json.RawMessage
 
-// mergeJSON returns updated, with what a program does not see of stored. known is what it does see.
+// mergeJSON returns updated, extended by the parts of stored that the program does not see. known is what the program
+// does see: the stored value after it has been decoded and encoded again.
 func mergeJSON(stored, known, updated []byte) []byte {
 	if bytes.Equal(stored, known) {
 		return updated
 	}
-	s := ObjectOf(stored)
-	k := ObjectOf(known)
-	u := ObjectOf(updated)
-	if s == nil || k == nil || u == nil {
+
+	storedMembers := ObjectOf(stored)
+	knownMembers := ObjectOf(known)
+	members := ObjectOf(updated) // becomes the result
+	if storedMembers == nil || knownMembers == nil || members == nil {
 		// The program reads null as its zero value, which it then writes.
 		if string(stored) == "null" || !bytes.Equal(known, updated) {
 			return updated
@@ -47,28 +51,33 @@ func mergeJSON(stored, known, updated []byte) []byte {
 		return mergeUnchanged(stored, known)
 	}
 
-	names := make(map[string]bool) // in lower case, because package json ignores case when it matches fields
-	for _, o := range []object{k, u} {
+	// Both sets have names in lower case, because package json ignores case when it matches fields.
+	ofProgram := make(map[string]bool) // the program has a field with this name
+	for _, o := range []object{knownMembers, members} {
 		for name := range o {
-			names[strings.ToLower(name)] = true
+			ofProgram[strings.ToLower(name)] = true
 		}
 	}
-	kept := make(map[string]bool)
-	for name := range u {
-		kept[strings.ToLower(name)] = s[name] != nil
+	kept := make(map[string]bool) // the program writes this member in a case that the stored value has too
+	for name := range members {
+		kept[strings.ToLower(name)] = storedMembers[name] != nil
 	}
+
 	variants := make(object) // members that differ only in case from one that the program reads
-	for name, value := range s {
-		if k[name] != nil && u[name] != nil {
-			u[name] = mergeJSON(value, k[name], u[name])
-		} else if !names[strings.ToLower(name)] {
-			u[name] = value
-		} else if k[name] == nil && u[name] == nil && kept[strings.ToLower(name)] {
+	for name, value := range storedMembers {
+		switch {
+		case knownMembers[name] != nil && members[name] != nil: // the member may have unknown parts
+			members[name] = mergeJSON(value, knownMembers[name], members[name])
+		case !ofProgram[strings.ToLower(name)]:
+			members[name] = value
+		case knownMembers[name] == nil && members[name] == nil && kept[strings.ToLower(name)]:
 			variants[name] = value
 		}
 	}
-	merged, _ := json.Marshal(u) // all members are valid JSON
-	if len(variants) > 0 {       // they go first, because package json takes the last match
+
+	merged, _ := json.Marshal(members) // all members are valid JSON
+	if len(variants) > 0 {
+		// The variants go first, because package json takes the last match.
 		first, _ := json.Marshal(variants)
 		return slices.Concat(first[:len(first)-1], []byte(","), merged[1:])
 	}
@@ -78,18 +87,19 @@ func mergeJSON(stored, known, updated []byte) []byte {
 // mergeUnchanged is mergeJSON for a value other than an object that the program has not changed. It keeps a number or a
 // string as it is stored, because the program's type may lack some of its precision.
 func mergeUnchanged(stored, known []byte) []byte {
-	var s, k []json.RawMessage
-	if json.Unmarshal(stored, &s) != nil || json.Unmarshal(known, &k) != nil {
+	var elements, knownElements []json.RawMessage
+	if json.Unmarshal(stored, &elements) != nil || json.Unmarshal(known, &knownElements) != nil {
 		return stored
 	}
-	for i := range min(len(s), len(k)) {
-		s[i] = mergeJSON(s[i], k[i], k[i])
+
+	for i := range min(len(elements), len(knownElements)) {
+		elements[i] = mergeJSON(elements[i], knownElements[i], knownElements[i])
 	}
-	merged, _ := json.Marshal(s) // all elements are valid JSON
+	merged, _ := json.Marshal(elements) // all elements are valid JSON
 	return merged
 }
 
-// ObjectOf returns nil for other kinds of values.
+// ObjectOf returns the members of a JSON object, or nil if the value is not an object.
 func ObjectOf(value []byte) (o object) {
 	_ = json.Unmarshal(value, &o)
 	return o
