@@ -12,8 +12,8 @@ import (
 //
 // Values are converted to the types of their fields. If that is impossible, the query fails with ErrInvalid.
 //
-// A record that is found through an index counts as two reads toward the limit of a transaction, so use a view for long
-// scans.
+// A record that is found through an index counts as two reads toward the limit of a transaction, so use
+// client.DB.View for long scans.
 type Query struct {
 	// Index is the name of an index. The default is the primary key.
 	Index string

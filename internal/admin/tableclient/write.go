@@ -124,7 +124,7 @@ func WriteKey(ctx context.Context, db *client.DB, op txops.Op, key []any) (json.
 	return results[0], nil
 }
 
-// Insert adds the rows of a table with a mapping in one transaction, and returns the errors of package tables.
+// Insert adds rows in one transaction, and returns the errors of package tables. REQUIRES: t has a tables.Mapping.
 func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.Row) error {
 	if len(rows) == 0 {
 		return nil

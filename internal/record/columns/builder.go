@@ -14,7 +14,7 @@ type Builder struct {
 	extractor *Extractor
 	n         int
 	drafts    []draft
-	views     []*Column
+	borrowed  []*Column // points to the column of each draft
 }
 
 // draft is a column that is being built.
@@ -23,7 +23,7 @@ type draft struct {
 	words   []int64
 	rounded bool
 	dictionary
-	view Column
+	column Column // shares the buffers of the draft
 }
 
 // NewBuilder returns a builder of one column for each field.
@@ -31,7 +31,7 @@ func NewBuilder(fields []Field) *Builder {
 	b := &Builder{extractor: NewExtractor(fields), drafts: make([]draft, len(fields))}
 	for i := range b.drafts {
 		b.drafts[i].unique = fields[i] == WholeKey() || fields[i] == WholeValue()
-		b.views = append(b.views, &b.drafts[i].view)
+		b.borrowed = append(b.borrowed, &b.drafts[i].column)
 	}
 	b.Reset()
 	return b
@@ -113,10 +113,10 @@ func (b *Builder) Len() int { return b.n }
 func (b *Builder) View() []*Column {
 	for i := range b.drafts {
 		d := &b.drafts[i]
-		d.view = Column{n: b.n, words: words{w64: d.words}, texts: d.texts, offsets: d.offsets, rounded: d.rounded}
-		d.view.setKinds(d.kinds)
+		d.column = Column{n: b.n, words: words{w64: d.words}, texts: d.texts, offsets: d.offsets, rounded: d.rounded}
+		d.column.setKinds(d.kinds)
 	}
-	return b.views
+	return b.borrowed
 }
 
 // Finish returns compact columns that the caller owns, and resets the builder.

@@ -110,7 +110,7 @@ func (d *definition) index(name string) *index {
 	return nil
 }
 
-// parse returns the definition in a record, after checking its primary key against the mapping.
+// parse returns the definition in a record. If the handle has a mapping, that must declare the same primary key.
 func (t *Table) parse(raw []byte) (*definition, error) {
 	d := lastSeen.get(t.name)
 	if d == nil || string(d.raw) != string(raw) {

@@ -15,8 +15,8 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Query is table.Query, which has the documentation. Without a mapping, a value is anything that encodes as the JSON of
-// its field, or the text of a number or a bool.
+// Query is table.Query, which has the documentation. For a handle without a mapping, a value is anything that encodes
+// as the JSON of its field, or the text of a number or a bool.
 type Query struct {
 	Index                        string
 	Equal                        []any

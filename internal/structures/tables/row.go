@@ -16,7 +16,7 @@ import (
 // Row is a record. Its key and its index entries are always derived from its JSON.
 type Row struct {
 	JSON   []byte
-	Record any // what Mapping.Decode has made of the JSON; nil without a mapping
+	Record any // the result of Mapping.Decode for the JSON; nil if the handle has no mapping
 	// Warning is set if a query for a zero value has selected the row although it lacks the field.
 	Warning string
 	key     []byte // the packed primary key
@@ -215,7 +215,7 @@ func (t *Table) Encode(record any) (*Row, error) {
 	return r, nil
 }
 
-// NewRow returns the row for the JSON of a caller who has no mapping.
+// NewRow returns the row for a record that is given as JSON. A handle with a mapping uses Encode instead.
 func (t *Table) NewRow(record []byte) (*Row, error) {
 	var compact bytes.Buffer
 	switch err := json.Compact(&compact, record); {
@@ -229,7 +229,7 @@ func (t *Table) NewRow(record []byte) (*Row, error) {
 	return &Row{JSON: compact.Bytes()}, nil
 }
 
-// checkGiven refuses the records of a caller without a mapping that would be stored under keys which it does not expect.
+// checkGiven checks a record for a handle without a mapping, and refuses one that would get unexpected keys.
 // It rewrites a record where encoding/json would otherwise read other values than the indexes, or none.
 func (s scope) checkGiven(r *Row) error {
 	check := func(fields []Field, required bool) error {
@@ -287,8 +287,8 @@ func (s scope) decodeAt(key, value []byte) (*Row, error) {
 	return r, nil
 }
 
-// rowAt is decodeAt for callers that treat a bad record like a missing one. A record that only the writer's mapping cannot
-// decode has valid entries, so the writer gets it without a Record.
+// rowAt is decodeAt for callers that treat a bad record like a missing one. If a record is valid, but the writer's
+// Mapping.Decode refuses it, its index entries are valid too. The writer then gets the row without a Record.
 func (s scope) rowAt(key, value []byte) *Row {
 	if value == nil {
 		return nil

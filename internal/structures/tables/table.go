@@ -23,13 +23,15 @@ type Table struct {
 	name     string
 	keyspace string
 	member   string   // the part of the name after the colon; empty in a plain table
-	mapping  *Mapping // nil: records are only JSON
+	mapping  *Mapping // nil if the handle treats records only as JSON
 	ttl      time.Duration
 	verbatim bool
 	indexed  func(records int64) // may be nil
 }
 
-// Mapping is what a Go program knows about a table besides the stored definition.
+// Mapping maps the JSON records of a table to the record type of a Go program, and has the definition that the program
+// declares. Package table gives its handles one. The command line, the HTTP API and package txops use handles without a
+// mapping, which know only the stored definition.
 type Mapping struct {
 	Spec Spec // as the program declares it
 	// Decode returns the Row.Record of a JSON object.
@@ -68,7 +70,7 @@ func notInName(c rune) bool {
 	return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune("-_.", c))
 }
 
-// WithMapping returns a handle that reads records as a Go program does.
+// WithMapping returns a handle that reads records as the Go program that m describes, or only as JSON if m is nil.
 func (t Table) WithMapping(m *Mapping) *Table {
 	t.mapping = m
 	return &t
@@ -98,7 +100,7 @@ func (t *Table) Partitioned() bool { return t.member != "" }
 // Keyspaces returns the keyspace of the records, and that of the indexes that are not local.
 func (t *Table) Keyspaces() []string { return []string{t.keyspace, t.keyspace + IndexSuffix} }
 
-// Declared returns what the program of a mapping declares. Without a mapping, it returns the zero Spec.
+// Declared returns the definition that the Go program declares, or the zero Spec if the handle has no mapping.
 func (t *Table) Declared() Spec {
 	if t.mapping == nil {
 		return Spec{}

@@ -168,7 +168,7 @@ func TestLargeTable(t *testing.T) {
 			o.SplitAt = append(o.SplitAt, tuple.MustPack(id))
 		}
 		require.NoError(t, db.CreateKeyspace(ctx, name, o))
-		defer func() { require.NoError(t, db.DropKeyspace(ctx, name)) }() // every view contacts all ranges
+		defer func() { require.NoError(t, db.DropKeyspace(ctx, name)) }() // every DB.View contacts all ranges
 		require.NoError(t, db.CreateKeyspace(ctx, name+"-indexes", client.KeyspaceOptions{}))
 		for from, to := 0, 0; from < size; from = to {
 			to = min(size, 2*from+ranges/2, from+5000)
