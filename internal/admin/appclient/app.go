@@ -1,5 +1,6 @@
-// Package appclient deploys, describes and drops apps. A deploy compares a module's definition with the cluster, and so
-// needs no log of its progress: the next plan has whatever an interrupted one has left. Start reading at Deploy.
+// Package appclient deploys, describes and drops apps. A deploy compares a module's definition with the cluster, so it
+// needs no log of its progress: the next deploy plans whatever an interrupted one has left undone. Start reading at
+// Deploy.
 package appclient
 
 import (
@@ -23,6 +24,7 @@ import (
 // ErrNoApp says that nothing has been deployed under a name.
 var ErrNoApp = errors.New("there is no such app")
 
+// groups is the group rule of an app's keyspace: keys with the same first tuple element form a partition.
 var groups = client.GroupRule{Elements: 1}
 
 // Record is the value of the key appfmt.Deploys. It does not contain the app's name, which a restore can change.
@@ -31,12 +33,12 @@ type Record struct {
 	Definition string `json:"definition"`
 	// Unfinished says that a deploy is under way or has stopped early. The module is stored, but may not be active.
 	Unfinished bool `json:"unfinished,omitempty"`
-	// Restoring says that a restore has replaced the app, and may not have activated this module yet. Nodes let the
-	// functions of other modules wait meanwhile.
+	// Restoring says that a restore has replaced the app, and may not have activated this module yet. Meanwhile, nodes
+	// make calls of other modules' functions wait.
 	Restoring bool `json:"restoring,omitempty"`
-	// Held has the triggers and schedules that deploys have paused. A deploy resumes no others.
+	// Held names the triggers and schedules that deploys have paused. A deploy resumes only these.
 	Held     []string `json:"held,omitempty"`
-	Counters []string `json:"counters,omitempty"` // those that were declared, and have not been pruned
+	Counters []string `json:"counters,omitempty"` // the counters that were declared and have not been pruned
 }
 
 // Read returns the record of an app, or an error that wraps ErrNoApp.
@@ -44,12 +46,14 @@ func Read(ctx context.Context, db *client.DB, app string, opts ...client.ReadOpt
 	item, err := db.Keyspace(app).Get(ctx, []byte(appfmt.Deploys), opts...)
 	if errors.Is(err, client.ErrNotFound) || missing(err) {
 		return r, fmt.Errorf("%w: %q", ErrNoApp, app)
-	} else if err == nil {
+	}
+	if err == nil {
 		err = json.Unmarshal(item.Value, &r)
 	}
 	return r, err
 }
 
+// missing reports whether err says that a keyspace does not exist.
 func missing(err error) bool { return errors.As(err, new(*client.KeyspaceNotFoundError)) }
 
 // List returns the records of the apps that the user may read, by name.
@@ -75,25 +79,31 @@ func List(ctx context.Context, db *client.DB) (map[string]Record, error) {
 	})
 }
 
-// App is what a cluster has of an app, including what its code does not declare.
+// App is the state of an app in the cluster, including the parts that its code does not declare.
 type App struct {
 	Record
-	Tables    map[string]tables.Spec // by their names in the code; empty while a table is being dropped
+	Tables    map[string]tables.Spec // by their names in the code; a Spec is empty while its table is being dropped
 	Queues    []inventory.Queue
 	Functions []client.FunctionInfo // all versions
 	Jobs      []client.JobStatus    // all unfinished jobs in the keyspace
 }
 
-// Describe returns an app. With ErrNoApp, it still returns what the cluster has under the name.
+// Describe returns the state of an app. If the error is ErrNoApp, the result still has whatever exists under the name.
 func Describe(ctx context.Context, db *client.DB, app string) (a App, err error) {
 	if a.Functions, err = db.Functions(ctx); err != nil {
 		return a, err
 	}
-	a.Functions = slices.DeleteFunc(a.Functions, func(f client.FunctionInfo) bool { return !strings.HasPrefix(f.Name, app+":") })
+	a.Functions = slices.DeleteFunc(a.Functions, func(f client.FunctionInfo) bool {
+		return !strings.HasPrefix(f.Name, app+":")
+	})
+
 	if a.Jobs, err = db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true}); err != nil {
 		return a, err
 	}
 	a.Jobs = slices.DeleteFunc(a.Jobs, func(j client.JobStatus) bool { return j.Keyspace != app })
+
+	// After an error, listed is empty and the later steps are skipped. The exception is a missing keyspace, which Read
+	// turns into ErrNoApp.
 	a.Tables = make(map[string]tables.Spec)
 	listed, err := tables.PartitionedTables(tableclient.Reader(ctx, db), app)
 	for _, t := range listed {
@@ -112,17 +122,22 @@ func Describe(ctx context.Context, db *client.DB, app string) (a App, err error)
 	return a, err
 }
 
+// member returns the part of a name after the app, such as "seats" for "tickets:seats".
 func member(name string) string { return name[strings.IndexByte(name, ':')+1:] }
 
 // Drop deletes an app with its data, functions and jobs. After an error, call it again to continue.
 func Drop(ctx context.Context, db *client.DB, app string) (err error) {
 	d := &deploy{db: db, name: app}
-	if d.App, err = Describe(ctx, db, app); err != nil && (!errors.Is(err, ErrNoApp) || len(d.Functions) == 0) {
+	d.App, err = Describe(ctx, db, app)
+	onlyFunctionsLeft := errors.Is(err, ErrNoApp) && len(d.Functions) > 0
+	if err != nil && !onlyFunctionsLeft {
 		return err
 	}
 	if err := CheckGrants(ctx, d.db, d.name); err != nil {
 		return err
 	}
+
+	// drop tries all jobs and functions even after an error, but deletes the data only once they are all gone.
 	drop := func(ctx context.Context) (err error) {
 		for _, j := range d.Jobs {
 			err = cmp.Or(err, db.Job(j.ID).Cancel(ctx))
@@ -135,12 +150,14 @@ func Drop(ctx context.Context, db *client.DB, app string) (err error) {
 		}
 		return tableclient.DropNamed(ctx, db, app+":*")
 	}
-	if d.Hash == "" { // only functions are left
+
+	if d.Hash == "" { // only functions are left, so there is no lease to take
 		return drop(ctx)
 	}
 	return d.exclusively(ctx, drop)
 }
 
+// functionNames returns the full names of the app's functions, sorted and each once.
 func (a *App) functionNames() (names []string) {
 	for _, f := range a.Functions {
 		names = with(names, f.Name)
@@ -148,11 +165,12 @@ func (a *App) functionNames() (names []string) {
 	return names
 }
 
-// with returns the union of two sets, in order.
+// with returns the union of two sets, sorted.
 func with(set []string, more ...string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(set, more))))
 }
 
+// without returns a copy of a set that lacks the other elements.
 func without(set []string, others ...string) []string {
 	return slices.DeleteFunc(slices.Clone(set), func(s string) bool { return slices.Contains(others, s) })
 }

@@ -28,7 +28,7 @@ type Module struct {
 	Definition string
 }
 
-// Options are those of Deploy.
+// Options are the options of Deploy.
 type Options struct {
 	DryRun bool         // only make the plan
 	Prune  bool         // remove what the code does not declare
@@ -44,14 +44,15 @@ type Plan struct {
 
 // The phases of a deploy, in their order.
 const (
-	adding   = iota // what the old code does not notice
-	altering        // what the new code needs, once no unique index can fail any more
-	activating
-	enforcing // what the old code may violate
-	pruning
-	phases
+	adding     = iota // changes that the old code does not notice
+	altering          // changes that the new code needs; they wait until no build of a unique index can fail
+	activating        // the switch of functions, triggers and schedules to the new code
+	enforcing         // constraints that the old code may violate
+	pruning           // the removal of what the new code does not declare
+	phases            // the number of phases
 )
 
+// step is one action of a deploy, with its description for the user.
 type step struct {
 	text string
 	do   func(context.Context) error
@@ -64,24 +65,28 @@ type deploy struct {
 	Plan // the result
 
 	db     *client.DB
-	run    tables.Runner // its transactions need the lease
+	run    tables.Runner // its transactions commit only while this deploy holds the app's lease
 	name   string
 	module Module
-	hash   string
-	code   *appdef.App
+	hash   string      // of module; Record.Hash is that of the recorded module
+	code   *appdef.App // what module declares
 	steps  [phases][]step
 }
 
-// Deploy makes a module the code of an app, which it creates if necessary. A definition that is invalid or conflicts with
-// the cluster changes nothing. After a later error the app serves the old or the new code, and either can be deployed.
+// Deploy makes a module the code of an app, which it creates if necessary. If the definition is invalid or conflicts
+// with the cluster, nothing changes. After a later error, the app serves either the old or the new code, and either can
+// be deployed.
 func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options) (_ Plan, err error) {
 	d := &deploy{Options: o, db: db, name: app, module: m, hash: fmt.Sprintf("%x", sha256.Sum256(m.Code))}
 	if m.Definition == "" {
-		return Plan{}, errors.New(`the module is not that of an app: declare its tables in the code, or use "locus fn register"`)
+		return Plan{}, errors.New(
+			`the module is not that of an app: declare its tables in the code, or use "locus fn register"`)
 	}
 	if d.code, err = appdef.Parse(m.Definition); err != nil {
 		return Plan{}, err
 	}
+
+	// The first plan needs no lease. It finds conflicts before anything changes, and is the result of a dry run.
 	absent, err := d.checkCluster(ctx)
 	if err == nil {
 		err = d.plan(ctx)
@@ -89,6 +94,7 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 	if err != nil || o.DryRun || len(d.Steps) == 0 {
 		return d.Plan, err
 	}
+
 	defer rawclient.Of(db).Audit(ctx, "deploy", "hash="+d.hash, app)(&err)
 	for _, k := range absent {
 		if k.ID == 0 {
@@ -100,49 +106,63 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 			return d.Plan, err
 		}
 	}
+
 	err = d.exclusively(ctx, d.apply)
 	return d.Plan, err
 }
 
-// checkCluster refuses a name, a user or a cluster that cannot have the app. It returns the keyspaces to create, in order.
-// One with an ID only has to be protected.
+// checkCluster returns an error if the name is invalid, the user may not change the app, or the cluster cannot hold it.
+// Otherwise it returns the keyspaces to create, in order. A keyspace with an ID exists, and only has to be protected.
 func (d *deploy) checkCluster(ctx context.Context) (absent []client.KeyspaceInfo, _ error) {
-	if d.name == "" || keys.CheckName(d.name+tables.IndexSuffix) != nil || strings.HasSuffix(d.name, tables.IndexSuffix) {
-		return nil, fmt.Errorf("the app name %q must have 1 to %d letters, digits, '-', '_' or '.', and not end with %q",
+	validName := d.name != "" &&
+		keys.CheckName(d.name+tables.IndexSuffix) == nil &&
+		!strings.HasSuffix(d.name, tables.IndexSuffix)
+	if !validName {
+		return nil, fmt.Errorf(
+			"the app name %q must have 1 to %d letters, digits, '-', '_' or '.', and not end with %q",
 			d.name, keys.MaxNameLen-len(tables.IndexSuffix), tables.IndexSuffix)
 	}
+
 	status, err := d.db.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var gate version.Gate
 	gate.Raise(version.Number(status.Upgrade.Version))
+
+	var keyspaceErr error
 	for _, want := range []client.KeyspaceInfo{{Name: d.name + tables.IndexSuffix}, {Name: d.name, Group: groups}} {
-		switch k, failed := d.db.Keyspace(want.Name).Info(ctx); {
-		case missing(failed):
+		k, err := d.db.Keyspace(want.Name).Info(ctx)
+		switch {
+		case missing(err):
 			absent = append(absent, want)
-		case failed != nil:
-			err = failed
+		case err != nil:
+			keyspaceErr = err
 		case k.Group == groups && k.Name == d.name && d.prepared(ctx, k):
 			absent = append(absent, k)
 		case k.Group != want.Group || k.Partition != client.PartitionRange || !k.Protected:
-			err = fmt.Errorf("the keyspace %s exists, and is not the protected keyspace of an app; choose another name, "+
-				"or an empty keyspace with placement rules and --group-elements 1", k.Name)
-		case len(absent) > 0:
-			err = fmt.Errorf("the keyspace %s is missing; restore it, or drop the app", absent[0].Name)
+			keyspaceErr = fmt.Errorf("the keyspace %s exists, and is not the protected keyspace of an app; "+
+				"choose another name, or an empty keyspace with placement rules and --group-elements 1", k.Name)
+		case len(absent) > 0: // the app's keyspace exists, but that of its indexes does not
+			keyspaceErr = fmt.Errorf("the keyspace %s is missing; restore it, or drop the app", absent[0].Name)
 		}
 	}
-	return absent, cmp.Or(gate.Refuse(version.Apps), CheckGrants(ctx, d.db, d.name), err)
+
+	// A cluster version without apps and a missing grant take precedence over a problem with the keyspaces.
+	return absent, cmp.Or(gate.Refuse(version.Apps), CheckGrants(ctx, d.db, d.name), keyspaceErr)
 }
 
-// prepared reports whether a keyspace was created ahead of its app: it has placement rules, and is unprotected and empty.
+// prepared reports whether a keyspace was created ahead of its app: it has placement rules, and is unprotected and
+// empty.
 func (d *deploy) prepared(ctx context.Context, k client.KeyspaceInfo) bool {
-	if k.Protected || k.Partition != client.PartitionRange || k.Regions() == nil && k.Zones() == nil && k.LeaseRegion+k.LeaseZone == "" {
+	hasRules := k.Regions() != nil || k.Zones() != nil || k.LeaseRegion+k.LeaseZone != ""
+	if k.Protected || k.Partition != client.PartitionRange || !hasRules {
 		return false
 	}
+
 	ks := d.db.Keyspace(k.Name)
 	for range ks.Scan(ctx, ks.All(), client.Limit(1)) {
-		return false
+		return false // the scan has yielded a record or an error
 	}
 	return true
 }
@@ -150,22 +170,33 @@ func (d *deploy) prepared(ctx context.Context, k client.KeyspaceInfo) bool {
 // CheckGrants returns a *client.DeniedError unless the user administers an app.
 func CheckGrants(ctx context.Context, db *client.DB, app string) error {
 	id, err := db.Auth().WhoAmI(ctx)
+	if err != nil || !id.Enabled {
+		return err
+	}
+
 	for _, name := range []string{app, app + tables.IndexSuffix} {
-		if id.Enabled && !slices.ContainsFunc(id.User.Grants, func(g client.Grant) bool {
+		administers := func(g client.Grant) bool {
 			return g.Permission == client.PermissionAdmin && len(g.Prefix) == 0 && namepattern.Match(g.Keyspace, name)
-		}) {
+		}
+		if !slices.ContainsFunc(id.User.Grants, administers) {
 			cure := fmt.Sprintf("locus grant admin --app %s --to %s", app, id.User.Name)
-			return &client.DeniedError{User: id.User.Name, Reason: "only the app's administrators may change it: " + cure}
+			return &client.DeniedError{
+				User:   id.User.Name,
+				Reason: "only the app's administrators may change it: " + cure,
+			}
 		}
 	}
-	return err
+	return nil
 }
 
+// add appends a step to a phase.
 func (d *deploy) add(phase int, text string, do func(context.Context) error) {
 	d.steps[phase] = append(d.steps[phase], step{text, do})
 }
 
-// apply plans again, because another deploy may have ended since, and runs the steps. REQUIRES: the lease.
+// apply plans again, because another deploy may have ended since the first plan, and runs the steps.
+//
+// REQUIRES: the caller holds the app's lease.
 func (d *deploy) apply(ctx context.Context) error {
 	if err := d.plan(ctx); err != nil {
 		return err
@@ -173,14 +204,17 @@ func (d *deploy) apply(ctx context.Context) error {
 	if err := d.register(ctx, client.Inactive()); err != nil {
 		return err
 	}
+
+	// If the record's module is not active, the new module replaces it at once, because the cluster does not keep a
+	// module that has never been active. After an interrupted restore, however, the record's module is the only one
+	// that may run, so it stays until the activation.
 	d.Unfinished = true
-	// After an interrupted restore, the record's module is the only one that may run, so it stays until the activation.
 	active := slices.ContainsFunc(d.Functions, func(f client.FunctionInfo) bool { return f.Active && f.Hash == d.Hash })
 	if !active && !d.Restoring {
-		// the cluster does not keep a module that has never been active
 		d.Hash = d.hash
 		d.Definition = d.module.Definition
 	}
+
 	for _, s := range slices.Concat(d.steps[:]...) {
 		if d.OnStep != nil {
 			d.OnStep(s.text)
@@ -193,18 +227,21 @@ func (d *deploy) apply(ctx context.Context) error {
 			return fmt.Errorf("the deploy has stopped at %q, and the next one continues there: %w", s.text, err)
 		}
 	}
+
 	d.Unfinished = false
 	return d.save(ctx)
 }
 
-// save writes the record, and so also checks the lease.
+// save writes the app's record. It fails if this deploy has lost the lease.
 func (d *deploy) save(ctx context.Context) error { return d.run.Transact(ctx, d.store) }
 
+// store writes the app's record in a transaction, together with the key that marks the keyspace as that of an app.
 func (d *deploy) store(tx txn.Tx) error {
 	value, _ := json.Marshal(d.Record) // strings always have an encoding
 	return cmp.Or(d.set(value, appfmt.Deploys)(tx), d.set([]byte{}, appfmt.Mark)(tx))
 }
 
+// register registers the module's functions, and adds their versions to d.Functions.
 func (d *deploy) register(ctx context.Context, opts ...client.RegisterOption) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute) // compiling can take longer than the client's timeout
 	defer cancel()
@@ -213,6 +250,8 @@ func (d *deploy) register(ctx context.Context, opts ...client.RegisterOption) er
 	return err
 }
 
+// activate makes the module's functions the active versions. It saves the record first, because nodes activate only
+// the module that the record names.
 func (d *deploy) activate(ctx context.Context) error {
 	d.Hash = d.hash
 	d.Definition = d.module.Definition
@@ -220,6 +259,7 @@ func (d *deploy) activate(ctx context.Context) error {
 	if err := d.save(ctx); err != nil {
 		return err
 	}
-	d.Restoring = false // the next save follows the activation
+
+	d.Restoring = false // this is saved only after the activation
 	return d.register(ctx)
 }

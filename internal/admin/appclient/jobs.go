@@ -26,76 +26,105 @@ func Resume(ctx context.Context, db *client.DB, app string) (_ Plan, err error) 
 	if err != nil {
 		return Plan{}, err
 	}
+
+	// The loops continue after an error, and the first error is returned.
 	for _, q := range d.Queues {
 		if q.Paused {
-			d.Steps, err = append(d.Steps, "resume queue "+q.Name), cmp.Or(err, queueclient.SetPaused(ctx, db, app, q.Name, false))
+			d.Steps = append(d.Steps, "resume queue "+q.Name)
+			err = cmp.Or(err, queueclient.SetPaused(ctx, db, app, q.Name, false))
 		}
 	}
+
+	// Plan the jobs as in a deploy of the recorded module. planJob resumes only held jobs, so all count as held.
+	d.hash = d.Hash
 	for _, f := range d.code.Functions {
-		d.hash, d.Held = d.Hash, with(d.Held, f.Name)
+		d.Held = with(d.Held, f.Name)
 		err = cmp.Or(err, d.planJob(f))
 	}
+
 	for _, s := range slices.Concat(d.steps[:]...) {
-		d.Steps, err = append(d.Steps, s.text), cmp.Or(err, s.do(ctx))
+		d.Steps = append(d.Steps, s.text)
+		err = cmp.Or(err, s.do(ctx))
 	}
 	return d.Plan, err
 }
 
-// manages reports whether a job comes from a declaration. It then has the name of its function, whichever user owns it.
+// manages reports whether a job comes from a declaration in the app's code. Such a job has the name of its function,
+// whichever user owns it.
 func (d *deploy) manages(j client.JobStatus) bool {
 	name, _, _ := strings.Cut(j.ID, "/")
-	return name == j.Work && strings.HasPrefix(name, d.name+":") && (j.Kind == client.JobTrigger || j.Kind == client.JobSchedule)
+	declarable := j.Kind == client.JobTrigger || j.Kind == client.JobSchedule
+	return declarable && name == j.Work && strings.HasPrefix(name, d.name+":")
 }
 
+// titleOf names a job in steps and warnings, by its kind and its function.
 func titleOf(j client.JobStatus) string { return string(j.Kind) + " " + member(j.Work) }
 
+// kindOf returns the kind of the job that a function declares, or "" if it declares none.
 func kindOf(f appdef.Function) client.JobKind {
 	if f.Trigger != "" {
 		return client.JobTrigger
-	} else if f.Schedule != "" {
+	}
+	if f.Schedule != "" {
 		return client.JobSchedule
 	}
 	return ""
 }
 
-// planJob lets the trigger or schedule of a function run the module's version. An existing job keeps its position.
+// planJob plans the steps that make the trigger or schedule of a function run the module's version. An existing job
+// keeps its position.
 func (d *deploy) planJob(f appdef.Function) error {
 	if kindOf(f) == "" {
 		return nil
-	} else if err := cmp.Or(errorOf(cron.Parse(f.Schedule)), cron.CheckDialect(f.Schedule)); err != nil && f.Schedule != "" {
-		return fmt.Errorf("schedule: %w", err)
 	}
+	if f.Schedule != "" {
+		if err := cmp.Or(errorOf(cron.Parse(f.Schedule)), cron.CheckDialect(f.Schedule)); err != nil {
+			return fmt.Errorf("schedule: %w", err)
+		}
+	}
+
+	// j is the existing job, or else describes the one to create.
 	ks := d.db.Keyspace(d.name)
 	name := appfmt.Name(d.name, f.Name)
 	j := client.JobStatus{ID: name, Work: name, Kind: kindOf(f)}
 	i := slices.IndexFunc(d.Jobs, func(j client.JobStatus) bool { return d.manages(j) && j.Work == name })
-	if i >= 0 {
+	deployed := i >= 0
+	if deployed {
 		j = d.Jobs[i]
 	}
 	job := d.db.Job(j.ID)
+
+	otherTable := deployed && f.Trigger != "" && !strings.HasPrefix(j.Where, d.table(f.Trigger).Condition())
+	mayResume := slices.Contains(d.Held, f.Name) && !hasLostChanges(j)
 	switch {
-	case j.Kind != kindOf(f), i >= 0 && f.Trigger != "" && !strings.HasPrefix(j.Where, d.table(f.Trigger).Condition()):
-		return fmt.Errorf("%s: a deployed %s cannot change its table or kind; give the function a new name", kindOf(f), j.Kind)
-	case j.State == client.JobPaused && (hasLostChanges(j) || !slices.Contains(d.Held, f.Name)):
+	case j.Kind != kindOf(f), otherTable:
+		return fmt.Errorf("%s: a deployed %s cannot change its table or kind; give the function a new name",
+			kindOf(f), j.Kind)
+	case j.State == client.JobPaused && !mayResume:
 		d.warnOfPause(j)
 		return nil
-	case j.Cron != f.Schedule:
-		if i >= 0 {
+	case j.Cron != f.Schedule: // the schedule is new, or has other times
+		if deployed {
 			d.add(activating, fmt.Sprintf("cancel schedule %s at %q", f.Name, j.Cron), job.Cancel)
 		}
 		d.add(activating, fmt.Sprintf("create schedule %s at %q", f.Name, f.Schedule), func(ctx context.Context) error {
 			d.Held = without(d.Held, f.Name)
-			return errorOf(d.db.CreateSchedule(ctx, name, client.Schedule{Cron: f.Schedule, Run: name, Key: ks.Key([]byte(appfmt.Reserved))}))
+			schedule := client.Schedule{Cron: f.Schedule, Run: name, Key: ks.Key([]byte(appfmt.Reserved))}
+			return errorOf(d.db.CreateSchedule(ctx, name, schedule))
 		})
 		return nil
-	case i < 0:
+	case !deployed: // the trigger is new
 		if _, exists := d.Tables[f.Trigger]; exists && !f.Existing {
-			d.Warnings = append(d.Warnings, fmt.Sprintf(`the new %s sees only later changes of %s; if it keeps a count or a copy, `+
-				`it needs the option "existing" in its first deploy`, titleOf(j), f.Trigger))
+			d.Warnings = append(d.Warnings, fmt.Sprintf(
+				`the new %s sees only later changes of %s; if it keeps a count or a copy, `+
+					`it needs the option "existing" in its first deploy`, titleOf(j), f.Trigger))
 		}
+		// The trigger is created before the activation, so that it misses no write of the new code. It then stays
+		// paused until the step below, which follows the activation.
 		d.add(altering, "create "+titleOf(j), func(ctx context.Context) (err error) {
 			job, err = d.db.CreateTrigger(ctx, name, client.Trigger{
-				On: ks.All(), Where: d.table(f.Trigger).Condition(), Previous: true, Expiries: true, Existing: f.Existing,
+				On: ks.All(), Where: d.table(f.Trigger).Condition(),
+				Previous: true, Expiries: true, Existing: f.Existing,
 				Run: name, Version: d.versionOf(f).Version,
 			})
 			if err != nil {
@@ -104,8 +133,11 @@ func (d *deploy) planJob(f appdef.Function) error {
 			return job.Pause(ctx)
 		})
 	case j.Version == d.versionOf(f).Version && j.State == client.JobRunning && !d.Unfinished:
-		return nil
+		return nil // the job is up to date
 	}
+
+	// A job changes its version when it is resumed. It is held until then, so that the next deploy resumes it if this
+	// one is interrupted.
 	d.Held = with(d.Held, f.Name)
 	d.add(activating, "run "+titleOf(j)+" with this code", func(ctx context.Context) error {
 		err := job.Pause(ctx)
@@ -121,30 +153,45 @@ func (d *deploy) planJob(f appdef.Function) error {
 	return nil
 }
 
+// planPause plans a pause of a job if deploys manage it and it is running. It marks the job as paused and held, so that
+// planJob plans to resume it if the code declares it.
 func (d *deploy) planPause(phase int, j *client.JobStatus) {
 	job := d.db.Job(j.ID)
 	if d.manages(*j) && j.State == client.JobRunning {
-		j.State, d.Held = client.JobPaused, with(d.Held, member(j.Work))
-		d.add(phase, "pause "+titleOf(*j), func(ctx context.Context) error { return cmp.Or(d.catchUp(ctx, job), job.Pause(ctx)) })
+		j.State = client.JobPaused
+		d.Held = with(d.Held, member(j.Work))
+		d.add(phase, "pause "+titleOf(*j), func(ctx context.Context) error {
+			return cmp.Or(d.catchUp(ctx, job), job.Pause(ctx)) // the job is paused even if catchUp fails
+		})
 	}
 }
 
-// catchUp gives a trigger ten seconds to handle the changes up to now, and warns if it pauses instead.
+// catchUp waits for up to ten seconds until a trigger has handled the changes made so far, and warns if the job pauses
+// instead. It does not wait for a schedule.
 func (d *deploy) catchUp(ctx context.Context, job *client.Job) error {
 	ks := d.db.Keyspace(d.name)
 	now, err := ks.Fresh(ctx, ks.All())
-	for began := time.Now(); err == nil && time.Since(began) < 10*time.Second; err = retry.Sleep(ctx, 100*time.Millisecond) {
-		j, err := job.Status(ctx)
+	if err != nil {
+		return err
+	}
+
+	began := time.Now()
+	for time.Since(began) < 10*time.Second {
+		j, err := job.Status(ctx) // after an error, j is the zero value, so the error is returned below
 		if j.State == client.JobPaused {
 			d.warnOfPause(j)
 		}
 		if j.State != client.JobRunning || j.Kind != client.JobTrigger || j.Frontier >= now {
 			return err
 		}
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
+// hasLostChanges reports whether a trigger has stopped because the changes that it needs have been discarded.
 func hasLostChanges(j client.JobStatus) bool {
 	return errors.As(j.Err, new(*client.TimestampUnavailableError))
 }

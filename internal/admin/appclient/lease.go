@@ -23,85 +23,117 @@ var (
 )
 
 const (
-	holderKey    = appfmt.Deploys + "\x19\x01"
-	heartbeatKey = appfmt.Deploys + "\x19\x02" // separate, so that heartbeats do not conflict with the holder's transactions
-	heartbeat    = 500 * time.Millisecond
-	missedBeats  = 10 // before a lease is taken over
+	// holderKey has the random ID of the deploy that holds the app's lease.
+	holderKey = appfmt.Deploys + "\x19\x01"
+	// heartbeatKey gets a new value with each heartbeat. It is separate from holderKey, so that heartbeats do not
+	// conflict with the holder's transactions.
+	heartbeatKey = appfmt.Deploys + "\x19\x02"
+
+	heartbeat   = 500 * time.Millisecond
+	missedBeats = 10 // the number of missed heartbeats after which a lease is taken over
 )
 
-// exclusively runs f with the app's lease. A holder that has lost it commits no transaction of d.run, and begins no further
-// step. Its activation may be on its way, so nodes activate only the module that the app's record names.
+// exclusively runs f while it holds the app's lease. A deploy that has lost the lease commits no transaction of d.run,
+// and begins no further step. Its request to activate a module may still be in flight, so nodes activate only the
+// module that the app's record names.
 func (d *deploy) exclusively(ctx context.Context, f func(context.Context) error) error {
 	id := []byte(rand.Text())
+
+	// Each transaction of d.run first checks that this deploy is the holder.
 	plain := tableclient.Runner(d.db)
 	d.run.View = plain.View
 	d.run.Transact = func(ctx context.Context, f func(txn.Tx) error) error {
 		return plain.Transact(ctx, func(tx txn.Tx) error {
-			if holder, _, err := tx.Get(d.name, []byte(holderKey)); !bytes.Equal(holder, id) {
-				return cmp.Or(err, ErrOvertaken)
+			holder, _, err := tx.Get(d.name, []byte(holderKey))
+			if err != nil {
+				return err
+			}
+			if !bytes.Equal(holder, id) {
+				return ErrOvertaken
 			}
 			return f(tx)
 		})
 	}
+
 	if err := d.acquire(ctx, id); err != nil {
 		return err
 	}
+
+	// Send heartbeats while f runs, and cancel f if another deploy takes the lease over.
 	held, stop := context.WithCancelCause(ctx)
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		for retry.Sleep(held, heartbeat) == nil {
-			if err := d.run.Transact(held, d.set([]byte(rand.Text()), heartbeatKey)); errors.Is(err, ErrOvertaken) {
+			err := d.run.Transact(held, d.set([]byte(rand.Text()), heartbeatKey))
+			if errors.Is(err, ErrOvertaken) {
 				stop(err)
 			}
 		}
 	})
+
 	err := f(held)
 	if errors.Is(context.Cause(held), ErrOvertaken) {
 		err = ErrOvertaken
 	}
 	stop(nil)
 	beating.Wait()
+
+	// Release the lease, even if ctx has ended. If that fails, the next deploy takes the lease over.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*heartbeat)
 	defer cancel()
-	_ = d.run.Transact(ctx, d.set(nil, holderKey, heartbeatKey)) // otherwise the next deploy takes the lease over
+	_ = d.run.Transact(ctx, d.set(nil, holderKey, heartbeatKey))
 	return err
 }
 
-// Deploying reports whether a deploy of an app is under way. One that was killed counts until it has missed enough
+// Deploying reports whether a deploy of an app is under way. A deploy that was killed counts until it has missed enough
 // heartbeats.
 func Deploying(ctx context.Context, db *client.DB, app string) (bool, error) {
 	beat, err := db.Keyspace(app).Get(ctx, []byte(heartbeatKey))
 	if errors.Is(err, client.ErrNotFound) {
 		return false, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, err
 	}
+
 	now, err := db.Now(ctx)
 	return err == nil && now.Time().Sub(beat.Timestamp.Time()) < missedBeats*heartbeat, err
 }
 
-// acquire takes the lease if it is free, or once its holder has missed enough heartbeats.
-func (d *deploy) acquire(ctx context.Context, id []byte) (err error) {
-	var last []byte
-	for missed, taken := 0, false; err == nil && !taken; missed++ {
-		err = tableclient.Runner(d.db).Transact(ctx, func(tx txn.Tx) error {
+// acquire takes the lease if it is free, or once its holder has missed enough heartbeats. It returns ErrBusy as soon as
+// the holder's heartbeat changes.
+func (d *deploy) acquire(ctx context.Context, id []byte) error {
+	var lastBeat []byte
+	for missed := 0; ; missed++ {
+		taken := false
+		err := tableclient.Runner(d.db).Transact(ctx, func(tx txn.Tx) error {
 			beat, found, err := tx.Get(d.name, []byte(heartbeatKey))
-			if err != nil || last != nil && !bytes.Equal(beat, last) {
-				return cmp.Or(err, ErrBusy)
+			if err != nil {
+				return err
 			}
-			if last, taken = beat, !found || missed == missedBeats; !taken {
+			if lastBeat != nil && !bytes.Equal(beat, lastBeat) {
+				return ErrBusy
+			}
+
+			lastBeat = beat
+			taken = !found || missed == missedBeats
+			if !taken {
 				return nil
 			}
 			return d.set(id, holderKey, heartbeatKey)(tx)
 		})
-		if err == nil && !taken {
-			err = retry.Sleep(ctx, heartbeat)
+		if err != nil || taken {
+			return err
+		}
+
+		if err := retry.Sleep(ctx, heartbeat); err != nil {
+			return err
 		}
 	}
-	return err
 }
 
-// set returns a transaction that gives protected keys a value, or deletes them if that is nil.
+// set returns the body of a transaction that writes a value to keys of the app's protected keyspace. A nil value
+// deletes the keys.
 func (d *deploy) set(value []byte, keys ...string) func(txn.Tx) error {
 	return func(tx txn.Tx) (err error) {
 		for _, key := range keys {

@@ -20,26 +20,38 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// maxFullName bounds the name of a function or a job, including that of its app.
+// maxFullName is the maximum length, in bytes, of the name of a function or a job, including the name of its app.
 const maxFullName = 100
 
-// plan compares the code with the cluster. It only reads.
+// plan compares what the code declares with what the cluster has, and replaces d.steps and d.Plan with the steps that
+// remove the differences. It only reads from the cluster.
+//
+// The steps run by phase, and within a phase in the order in which they are planned here.
 func (d *deploy) plan(ctx context.Context) (err error) {
 	d.Plan = Plan{Steps: []string{}}
 	d.steps = [phases][]step{}
+
+	// The app does not exist before its first deploy.
 	if d.App, err = Describe(ctx, d.db, d.name); err != nil && !errors.Is(err, ErrNoApp) {
 		return err
 	}
+
 	for _, t := range d.code.Tables {
 		if err := d.planTable(t); err != nil {
 			return fmt.Errorf("table %q: %w", t.Name, err)
 		}
 	}
+
 	for _, name := range d.code.Queues {
 		if !slices.ContainsFunc(d.Queues, func(q inventory.Queue) bool { return q.Name == name }) {
-			d.add(adding, "create queue "+name, func(ctx context.Context) error { return queueclient.Create(ctx, d.db, d.name, name) })
+			d.add(adding, "create queue "+name, func(ctx context.Context) error {
+				return queueclient.Create(ctx, d.db, d.name, name)
+			})
 		}
 	}
+
+	// The activation is planned before the triggers and schedules, whose steps in the same phase switch them to the
+	// new code.
 	inactive := func(f appdef.Function) bool { return !d.versionOf(f).Active }
 	if d.Unfinished || d.Restoring || d.Hash != d.hash || slices.ContainsFunc(d.code.Functions, inactive) {
 		d.add(activating, "activate the functions", d.activate)
@@ -49,20 +61,25 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 			return fmt.Errorf("function %q: %w", f.Name, err)
 		}
 	}
+
 	d.planUnused()
 	if len(d.steps[pruning]) > 0 {
+		// The check runs twice: here, so that a refused deploy changes nothing, and as a step, because the old code can
+		// add work until the activation.
 		if err := d.checkPending(ctx); err != nil {
 			return err
 		}
-		d.add(enforcing, "check for pending work", d.checkPending) // the old code can add some until the activation
+		d.add(enforcing, "check for pending work", d.checkPending)
 	}
+
 	for _, s := range slices.Concat(d.steps[:]...) {
 		d.Steps = append(d.Steps, s.text)
 	}
 	return nil
 }
 
-// versionOf returns the module's version of a function, or the zero value until that is registered.
+// versionOf returns the version of a function that belongs to the module being deployed. It returns the zero value
+// until that module is registered.
 func (d *deploy) versionOf(f appdef.Function) client.FunctionInfo {
 	for _, v := range d.Functions {
 		if member(v.Name) == f.Name && v.Hash == d.hash {
@@ -72,33 +89,43 @@ func (d *deploy) versionOf(f appdef.Function) client.FunctionInfo {
 	return client.FunctionInfo{}
 }
 
+// checkFunction refuses a function whose name is too long, or whose partition differs from that of a
+// registered version.
 func (d *deploy) checkFunction(f appdef.Function) error {
 	if len(appfmt.Name(d.name, f.Name)) > maxFullName {
 		return fmt.Errorf("name: with that of the app, it is longer than %d bytes", maxFullName)
 	}
+
+	declared := strings.TrimSuffix(f.Partition.String(), ":")
 	for _, v := range d.Functions {
-		if now := strings.TrimSuffix(f.Partition.String(), ":"); member(v.Name) == f.Name && v.Partition != now {
-			return fmt.Errorf("partition: it cannot change from %s to %s, because a repeated call could then run twice; "+
-				"give the function a new name", cmp.Or(v.Partition, "none"), cmp.Or(now, "none"))
+		if member(v.Name) == f.Name && v.Partition != declared {
+			return fmt.Errorf(
+				"partition: it cannot change from %s to %s, because a repeated call could then run twice; "+
+					"give the function a new name",
+				cmp.Or(v.Partition, "none"), cmp.Or(declared, "none"))
 		}
 	}
 	return nil
 }
 
+// table returns the table of the app that has this name in the code. The table need not exist.
 func (d *deploy) table(name string) *tables.Table {
 	t, _ := tables.Open(appfmt.Name(d.name, name)) // both names are valid
 	return t
 }
 
+// planTable plans the steps that create a declared table, or that bring the existing one in line with its declaration.
 func (d *deploy) planTable(declared appdef.Table) error {
 	name := declared.Name
-	t := d.table(declared.Name)
+	t := d.table(name)
 	want := declared.Spec()
 	has, exists := d.Tables[name]
+
+	// define creates the table, or builds the indexes that it lacks.
 	define := func(ctx context.Context) error {
 		spec := want
 		if exists {
-			spec.TTL = has.TTL
+			spec.TTL = has.TTL // Define refuses another TTL, and a later step changes it
 		}
 		warnings, err := tableclient.Define(ctx, d.db, d.run, t, spec)
 		for _, w := range warnings {
@@ -106,16 +133,7 @@ func (d *deploy) planTable(declared appdef.Table) error {
 		}
 		return err
 	}
-	partition := func(phase int) {
-		// Calls that write the table would fail meanwhile. Its own triggers go on, because their changes in the new ranges
-		// wait for those in the old one (rule Y9).
-		for i, j := range d.Jobs {
-			if !strings.HasPrefix(j.Where, t.Condition()) {
-				d.planPause(phase, &d.Jobs[i])
-			}
-		}
-		d.add(phase, "partition table "+name, func(ctx context.Context) error { return tableclient.Partition(ctx, d.db, t) })
-	}
+
 	switch {
 	case !exists:
 		d.add(adding, "create table "+name, define)
@@ -123,42 +141,79 @@ func (d *deploy) planTable(declared appdef.Table) error {
 	case has.Key == nil:
 		return fmt.Errorf(`it is partly dropped; finish that with "locus table drop %s"`, t.Name())
 	case !slices.Equal(has.Key, want.Key):
-		return fmt.Errorf("key: it cannot change from %v to %v; declare a table with a new name, and copy the records", has.Key, want.Key)
+		return fmt.Errorf("key: it cannot change from %v to %v; declare a table with a new name, and copy the records",
+			has.Key, want.Key)
 	case has.Moving:
-		partition(adding)
+		// An interrupted move to partitions has left the table read-only, so it is finished in the first phase.
+		d.planPartition(adding, name)
 	case has.Colocated && !want.Colocated:
-		partition(altering)
+		d.planPartition(altering, name)
 	case want.Colocated && !has.Colocated:
 		d.Warnings = append(d.Warnings, "table "+name+" stays partitioned, although the code declares no partition")
 	}
-	ttl := want.TTL
-	if ttl == "" && has.TTL != "" {
-		ttl = tables.PerRecord
+
+	d.planTTL(name, has.TTL, want.TTL)
+	d.planRequired(name, has.Required, want.Required)
+	return d.planIndexes(t, has, want, define)
+}
+
+// planPartition plans the move of a colocated table's rows into partitions.
+func (d *deploy) planPartition(phase int, name string) {
+	t := d.table(name)
+
+	// The table is read-only during the move, so a call that writes it would fail. The app's schedules and the triggers
+	// on other tables therefore pause. The table's own triggers keep running, because the changes in the new ranges are
+	// handled only after those in the old range (rule Y9).
+	for i, j := range d.Jobs {
+		if !strings.HasPrefix(j.Where, t.Condition()) {
+			d.planPause(phase, &d.Jobs[i])
+		}
 	}
-	if ttl != has.TTL {
-		d.add(altering, "set the ttl of "+name+" to "+ttl, func(ctx context.Context) error {
-			return t.Alter(ctx, d.run, func(s *tables.Spec) { s.TTL = ttl })
-		})
-		d.Warnings = append(d.Warnings, "the existing rows of "+name+" "+expiriesAfter(has.TTL, ttl))
+
+	d.add(phase, "partition table "+name, func(ctx context.Context) error {
+		return tableclient.Partition(ctx, d.db, t)
+	})
+}
+
+// planTTL plans the change of a table's TTL, if there is one.
+func (d *deploy) planTTL(name, has, want string) {
+	// If the code drops the TTL, new rows get no expiry time by default, but the existing rows keep theirs.
+	if want == "" && has != "" {
+		want = tables.PerRecord
 	}
+	if want == has {
+		return
+	}
+
+	d.add(altering, "set the ttl of "+name+" to "+want, func(ctx context.Context) error {
+		return d.table(name).Alter(ctx, d.run, func(s *tables.Spec) { s.TTL = want })
+	})
+	d.Warnings = append(d.Warnings, "the existing rows of "+name+" "+expiriesAfter(has, want))
+}
+
+// planRequired plans the changes of a table's required fields. A requirement is dropped before the activation, because
+// the new code may omit the field. It is added after the activation, because the old code may omit the field.
+func (d *deploy) planRequired(name string, has, want []string) {
 	require := func(fields []string) func(context.Context) error {
-		return func(ctx context.Context) error { return t.Require(ctx, d.run, fields) }
+		return func(ctx context.Context) error { return d.table(name).Require(ctx, d.run, fields) }
 	}
-	// An interrupted deploy can leave unchecked requirements, and outdated copies of the definition. Require clears both.
-	if dropped := without(has.Required, want.Required...); len(dropped) > 0 || d.Unfinished {
+
+	// An interrupted deploy can leave unchecked requirements and outdated copies of the definition. Require clears
+	// both, so after such a deploy it runs even if no field is dropped.
+	if dropped := without(has, want...); len(dropped) > 0 || d.Unfinished {
 		text := "renew the definition of " + name
 		if len(dropped) > 0 {
 			text = fmt.Sprintf("stop requiring %v in %s", dropped, name)
 		}
-		d.add(altering, text, require(without(has.Required, dropped...)))
+		d.add(altering, text, require(without(has, dropped...)))
 	}
-	if added := without(want.Required, has.Required...); len(added) > 0 {
-		d.add(enforcing, fmt.Sprintf("require %v in %s", added, name), require(want.Required))
+
+	if added := without(want, has...); len(added) > 0 {
+		d.add(enforcing, fmt.Sprintf("require %v in %s", added, name), require(want))
 	}
-	return d.planIndexes(t, has, want, define)
 }
 
-// expiriesAfter says what becomes of a table's rows when its TTL changes.
+// expiriesAfter returns the end of a warning that says what becomes of a table's rows when its TTL changes.
 func expiriesAfter(old, ttl string) string {
 	switch {
 	case old == "":
@@ -169,25 +224,36 @@ func expiriesAfter(old, ttl string) string {
 	return "keep their expiry times until they are written again"
 }
 
+// planIndexes plans the changes of the indexes of an existing table. define is the step that builds the declared
+// indexes that are not ready.
 func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func(context.Context) error) error {
 	cure := fmt.Sprintf(`first remove the old index with "locus table drop-index %s NAME"`, t.Name())
+
+	// Each declared index counts as lacking until the next loop finds it ready.
 	var lacking []string
 	for _, x := range want.Indexes {
 		lacking = append(lacking, x.Name)
 	}
+
 	for _, x := range has.Indexes {
 		what := "index " + x.Name + " of " + member(t.Name())
 		drop := func(ctx context.Context) error { return t.DropIndex(ctx, d.run, x.Name) }
 		i := slices.IndexFunc(want.Indexes, func(y tables.Index) bool { return y.Name == x.Name })
-		switch same := i >= 0 && want.Indexes[i].Shape() == x.Shape(); {
-		case x.State == tables.Dropping, x.State == tables.Building && !same:
+		same := i >= 0 && want.Indexes[i].Shape() == x.Shape()
+		abandoned := x.State == tables.Building && !same
+
+		switch {
+		case x.State == tables.Dropping, abandoned:
 			d.add(adding, "remove the unfinished "+what, drop)
 		case i < 0:
+			// An undeclared index stays at least until the last phase, so it is validated with the declared ones.
 			want.Indexes = append(want.Indexes, x)
 			d.unused(what, drop)
 			if x.Unique && !d.Prune {
-				d.Warnings = append(d.Warnings, fmt.Sprintf(`the unique %s is not in the code, but refuses duplicates, also of a missing `+
-					`field, until "locus table drop-index %s %s"`, what, t.Name(), x.Name))
+				d.Warnings = append(d.Warnings, fmt.Sprintf(
+					`the unique %s is not in the code, but refuses duplicates, also of a missing field, `+
+						`until "locus table drop-index %s %s"`,
+					what, t.Name(), x.Name))
 			}
 		case !same:
 			return fmt.Errorf("index %q: it cannot change from %s to %s; give it a new name, or %s",
@@ -196,6 +262,7 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 			lacking = without(lacking, x.Name)
 		}
 	}
+
 	if err := t.Validate(want); err != nil {
 		return fmt.Errorf("indexes: they conflict with one that the code does not declare (%w); %s", err, cure)
 	}
@@ -205,6 +272,8 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 	return nil
 }
 
+// unused handles something that the app has, but the code does not declare. With Options.Prune it plans the removal,
+// and otherwise it lists the thing in Plan.Unused.
 func (d *deploy) unused(what string, remove func(context.Context) error) {
 	if d.Prune {
 		d.add(pruning, "remove "+what, remove)
@@ -213,22 +282,32 @@ func (d *deploy) unused(what string, remove func(context.Context) error) {
 	}
 }
 
-// planUnused finds what the code does not declare. Jobs and functions come before the data that they use.
+// planUnused finds what the app has, but the code does not declare. Jobs and functions are removed before the data that
+// they use.
 func (d *deploy) planUnused() {
 	for i, j := range d.Jobs {
-		if f := d.code.Function(member(j.Work)); d.manages(j) && (f == nil || kindOf(*f) == "") {
+		f := d.code.Function(member(j.Work))
+		declared := f != nil && kindOf(*f) != ""
+		if d.manages(j) && !declared {
+			// The job stops running even if the deploy does not prune.
 			d.planPause(activating, &d.Jobs[i])
 			d.unused(titleOf(j), d.db.Job(j.ID).Cancel)
 		}
 	}
+
 	for _, name := range d.functionNames() {
 		if d.dropsFunction(name) {
-			d.unused("function "+member(name), func(ctx context.Context) error { return errorOf(d.db.RemoveFunction(ctx, name)) })
+			d.unused("function "+member(name), func(ctx context.Context) error {
+				return errorOf(d.db.RemoveFunction(ctx, name))
+			})
 		}
 	}
+
 	for _, q := range d.Queues {
 		if !slices.Contains(d.code.Queues, q.Name) {
-			d.unused("queue "+q.Name, func(ctx context.Context) error { return queueclient.Drop(ctx, d.db, d.name, q.Name) })
+			d.unused("queue "+q.Name, func(ctx context.Context) error {
+				return queueclient.Drop(ctx, d.db, d.name, q.Name)
+			})
 		}
 	}
 	for _, name := range d.droppedTables() {
@@ -239,51 +318,75 @@ func (d *deploy) planUnused() {
 	}
 }
 
+// dropsFunction reports whether a full name is that of a function of this app that the code does not declare.
 func (d *deploy) dropsFunction(name string) bool {
 	return strings.HasPrefix(name, d.name+":") && d.code.Function(member(name)) == nil
 }
 
+// droppedTables returns the sorted names of the app's tables that the code does not declare.
 func (d *deploy) droppedTables() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.Tables)), func(name string) bool { return d.code.Table(name) != nil })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.Tables)), func(name string) bool {
+		return d.code.Table(name) != nil
+	})
 }
 
+// removeCounter deletes the keys of a counter in batches, and removes its name from the app's record.
 func (d *deploy) removeCounter(ctx context.Context, name string) error {
 	const batchKeys = 200
+	span := txn.Prefix(append([]byte(appfmt.Counters), tuple.MustPack(name)...))
+
 	var batch []string
-	for r, err := range tableclient.Reader(ctx, d.db).Scan(d.name, txn.Prefix(append([]byte(appfmt.Counters), tuple.MustPack(name)...))) {
-		if batch = append(batch, string(r.Key)); err == nil && len(batch) == batchKeys {
-			batch, err = nil, d.run.Transact(ctx, d.set(nil, batch...))
-		}
+	for r, err := range tableclient.Reader(ctx, d.db).Scan(d.name, span) {
 		if err != nil {
 			return err
 		}
+		batch = append(batch, string(r.Key))
+		if len(batch) == batchKeys {
+			if err := d.run.Transact(ctx, d.set(nil, batch...)); err != nil {
+				return err
+			}
+			batch = nil
+		}
 	}
+
 	d.Counters = without(d.Counters, name)
 	return d.run.Transact(ctx, d.set(nil, batch...))
 }
 
 // checkPending refuses to prune while a queued job, a task or a user's own job needs what would be removed.
 func (d *deploy) checkPending(ctx context.Context) error {
-	now, err := Describe(ctx, d.db, d.name)
+	current, err := Describe(ctx, d.db, d.name)
 	if err != nil && !errors.Is(err, ErrNoApp) {
 		return err
 	}
-	for _, q := range now.Queues {
+
+	for _, q := range current.Queues {
 		if q.Ready+q.Delayed+q.InFlight+q.Dead > 0 && !slices.Contains(d.code.Queues, q.Name) {
-			return fmt.Errorf(`cannot prune: the queue %s has jobs; finish them, or run "locus queue purge -k %s %[1]s"`, q.Name, d.name)
+			return fmt.Errorf(
+				`cannot prune: the queue %s has jobs; finish them, or run "locus queue purge -k %s %[1]s"`,
+				q.Name, d.name)
 		}
 	}
-	for _, j := range now.Jobs {
+
+	for _, j := range current.Jobs {
+		if d.manages(j) { // the deploy itself updates or cancels this job
+			continue
+		}
 		reads := func(table string) bool { return strings.Contains(j.Where, d.table(table).Condition()) }
-		if !d.manages(j) && (d.dropsFunction(j.Work) || slices.ContainsFunc(d.droppedTables(), reads)) {
-			return fmt.Errorf("cannot prune: the job %s uses a function or table that the code does not declare; cancel it first", j.ID)
+		if d.dropsFunction(j.Work) || slices.ContainsFunc(d.droppedTables(), reads) {
+			return fmt.Errorf(
+				"cannot prune: the job %s uses a function or table that the code does not declare; cancel it first",
+				j.ID)
 		}
 	}
+
 	for t, err := range d.db.Keyspace(d.name).Tasks(ctx, false) {
 		if err != nil && !missing(err) {
 			return err
-		} else if t.State != client.TaskDone && d.dropsFunction(t.Function) {
-			return fmt.Errorf(`cannot prune: a %s task calls %s; see "locus task list -k %s"`, t.State, t.Function, d.name)
+		}
+		if t.State != client.TaskDone && d.dropsFunction(t.Function) {
+			return fmt.Errorf(`cannot prune: a %s task calls %s; see "locus task list -k %s"`,
+				t.State, t.Function, d.name)
 		}
 	}
 	return nil

@@ -24,14 +24,15 @@ func (a *App) Outages() (outages []string) {
 	}
 
 	code, err := appdef.Parse(a.Definition)
-	if err != nil { // the definition is of a later release
+	if err != nil { // the definition comes from a later release
 		return outages
 	}
 	for _, f := range code.Functions {
 		active := slices.ContainsFunc(a.Functions, func(v client.FunctionInfo) bool {
 			return member(v.Name) == f.Name && v.Active
 		})
-		// A deploy pauses jobs, and cancels a schedule before it creates the next. A pause by a user is no outage.
+		// A deploy pauses jobs, and cancels a schedule before it creates the replacement. A job that a user has paused
+		// is not an outage.
 		untouched := slices.ContainsFunc(a.Jobs, func(j client.JobStatus) bool {
 			held := j.State != client.JobRunning && slices.Contains(a.Held, f.Name)
 			return member(j.Work) == f.Name && !held

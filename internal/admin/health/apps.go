@@ -11,16 +11,21 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Apps warns of the deploys and restores that have not finished, among the apps that the user may read. missing is as
-// for Missing: it names the apps of which a part does not work for that reason.
+// Apps warns of the deploys and restores that have not finished, among the apps that the user may read. Like the result
+// of Missing, missing says why the cluster is not healthy: it names the apps that are partly down for that reason, and
+// what could not be read.
 func Apps(ctx context.Context, db *client.DB) (missing string, _ []Warning) {
 	apps, err := appclient.List(ctx, db)
 	missing = Failed("the list of apps", err)
+
 	var lines []string
 	for _, name := range slices.Sorted(maps.Keys(apps)) {
 		if finished(apps[name]) || keys.ForRestores(name) {
 			continue
 		}
+
+		// A deploy that is still running needs no warning. One may also have finished since the apps were listed, so
+		// the record is checked again.
 		deploying, err := appclient.Deploying(ctx, db, name)
 		if deploying {
 			continue

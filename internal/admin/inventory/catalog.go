@@ -7,7 +7,7 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// Function is a version of a function in JSON.
+// Function is the JSON form of a version of a function.
 type Function struct {
 	Name       string    `json:"name"`
 	Version    uint32    `json:"version"`
@@ -23,10 +23,13 @@ type Function struct {
 
 // FunctionOf returns the JSON form of a version.
 func FunctionOf(f client.FunctionInfo) Function {
-	return Function{f.Name, f.Version, f.Kind, f.Codec, f.Runtime, f.Hash, f.Size, f.Active, f.Previous, f.Registered.UTC()}
+	return Function{
+		f.Name, f.Version, f.Kind, f.Codec, f.Runtime, f.Hash, f.Size,
+		f.Active, f.Previous, f.Registered.UTC(),
+	}
 }
 
-// Keyspace is a keyspace in JSON.
+// Keyspace is the JSON form of a keyspace.
 type Keyspace struct {
 	Name          string   `json:"name"`
 	Partition     string   `json:"partition"`
@@ -48,16 +51,29 @@ type Keyspace struct {
 	OverQuota     bool     `json:"over_quota,omitempty"`
 }
 
-// DefaultReplicas is the number of replicas of a keyspace that names none.
+// DefaultReplicas is the number of replicas of a keyspace that does not specify one.
 const DefaultReplicas = 3
 
 // KeyspaceOf returns the JSON form of a keyspace.
 func KeyspaceOf(k client.KeyspaceSize) Keyspace {
 	out := Keyspace{
-		Name: k.Name, Partition: "range", GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
-		Replicas: cmp.Or(k.Replicas, DefaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
-		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict, Audited: k.Audited,
-		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
+		Name:          k.Name,
+		Partition:     "range",
+		GroupDepth:    k.Group.Depth,
+		GroupLen:      k.Group.Length,
+		GroupElements: k.Group.Elements,
+		Protected:     k.Protected,
+		Audited:       k.Audited,
+		Replicas:      cmp.Or(k.Replicas, DefaultReplicas),
+		Zones:         k.Zones(),
+		LeaseZone:     k.LeaseZone,
+		Regions:       k.Regions(),
+		LeaseRegion:   k.LeaseRegion,
+		Strict:        k.Strict,
+		Merge:         k.Merge.String(),
+		Bytes:         k.Bytes,
+		Quota:         k.Quota,
+		OverQuota:     k.OverQuota,
 	}
 	if k.Partition == client.PartitionHash {
 		out.Partition = "hash"

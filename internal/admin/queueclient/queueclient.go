@@ -1,5 +1,5 @@
 // Package queueclient creates, pauses, empties and drops work queues, inside and outside apps. Each operation is safe
-// beside producers and workers, and repeating an interrupted one finishes it.
+// while producers and workers run, and repeating an interrupted one finishes it.
 package queueclient
 
 import (
@@ -22,11 +22,17 @@ func Create(ctx context.Context, db *client.DB, keyspace, name string) error {
 	if err != nil {
 		return err
 	}
+
 	mark, err := ks.Get(ctx, keys.Opened())
-	if len(mark.Value) > 0 || err != nil && !errors.Is(err, client.ErrNotFound) {
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return err
 	}
-	if keys.InApp() { // a drop was interrupted, or a function has enqueued after it
+	if len(mark.Value) > 0 { // the queue exists
+		return nil
+	}
+
+	// In an app, records can remain from an interrupted drop, or from a function that has enqueued after the drop.
+	if keys.InApp() {
 		if err := repeat(ctx, ks, name, queuefmt.Clear); err != nil {
 			return err
 		}
@@ -48,7 +54,8 @@ func Purge(ctx context.Context, db *client.DB, keyspace, name string) error {
 	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Purge)
 }
 
-// Drop closes a queue to producers and workers, and then deletes its records. It returns queuefmt.ErrNoQueue if there are none.
+// Drop closes a queue to producers and workers, and then deletes its records. It returns queuefmt.ErrNoQueue if
+// there are none.
 func Drop(ctx context.Context, db *client.DB, keyspace, name string) error {
 	if err := repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Drop); err != nil {
 		return err
@@ -56,14 +63,20 @@ func Drop(ctx context.Context, db *client.DB, keyspace, name string) error {
 	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Clear)
 }
 
-// repeat performs an operation until it is complete.
+// repeat calls the queue's function with an operation until the response says that no work is left.
 func repeat(ctx context.Context, ks *client.Keyspace, name string, op queuefmt.Op) error {
 	request := queuefmt.Encode(queuefmt.Request{Op: op}, nil)
 	keys, err := inventory.QueueKeys(ctx, ks, name)
-	for r := (queuefmt.Response{Found: true}); r.Found && err == nil; {
-		r, _, err = Decode(function.Call(idempotency.Without(ctx), ks.Group([]byte(keys)), request))
+	if err != nil {
+		return err
 	}
-	return err
+
+	for {
+		response, _, err := Decode(function.Call(idempotency.Without(ctx), ks.Group([]byte(keys)), request))
+		if err != nil || !response.Found {
+			return err
+		}
+	}
 }
 
 // Decode interprets the results of a call of the queue's function.

@@ -1,2 +1,2 @@
-// Package build groups the packages that create projects of functions and compile them to WebAssembly.
+// Package build groups the packages that create function projects and compile them to WebAssembly.
 package build

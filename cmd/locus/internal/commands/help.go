@@ -24,6 +24,7 @@ func init() { cobra.EnableCommandSorting = false }
 
 // addHelp gives a complete command tree its overview and its help topics.
 func addHelp(root *cobra.Command) {
+	// The overview lists the names of each group's commands, and the topic "commands" lists their summaries.
 	var names, summaries strings.Builder
 	for _, g := range root.Groups() {
 		var members []string
@@ -36,15 +37,20 @@ func addHelp(root *cobra.Command) {
 		}
 		fmt.Fprintf(&names, "  %-14s %s\n", g.Title, strings.Join(members, ", "))
 	}
+
 	topic := func(name, text string) {
 		title, _, _ := strings.Cut(text, "\n")
 		root.AddCommand(&cobra.Command{Use: name, Short: title, Long: text})
 	}
 	topic("commands", "All commands of locus\n"+summaries.String())
-	for name, rest := range map[string]string{"flags": root.PersistentFlags().FlagUsages(), "exit-status": "", "standalone": ""} {
+	// Each topic is an embedded file, followed by the text given here.
+	endings := map[string]string{"flags": root.PersistentFlags().FlagUsages(), "exit-status": "", "standalone": ""}
+	for name, ending := range endings {
 		text, _ := topics.ReadFile("topics/" + name + ".txt") // the file is embedded
-		topic(name, string(text)+rest)
+		topic(name, string(text)+ending)
 	}
+
+	// Only the root prints the overview in place of the standard help.
 	standard := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
 		if c == root {

@@ -30,7 +30,8 @@ import (
 // Main executes the command line of this process and exits. releaseVersion is empty unless the binary is a release.
 func Main(releaseVersion string) {
 	release = releaseVersion
-	cli.Exit(Run(context.Background(), os.Args[1:], cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}))
+	streams := cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}
+	cli.Exit(Run(context.Background(), os.Args[1:], streams))
 }
 
 // Run executes one command line and returns its exit status. A failure prints one line on the error stream.
@@ -48,6 +49,7 @@ func NewRoot(env *cli.Env) *cobra.Command {
 	}
 	root.SetVersionTemplate("locus {{.Version}}\n")
 	env.Version = version().Version
+
 	group := func(title string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, c := range commands {
@@ -55,21 +57,31 @@ func NewRoot(env *cli.Env) *cobra.Command {
 		}
 		root.AddCommand(commands...)
 	}
+
 	group("Apps", fncmd.DeployCommand(env), fncmd.AppCommand(env), fncmd.FunctionCommand(env))
-	group("Keys", kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
+	group("Keys",
+		kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
 		kvcmd.TxnCommand(env), jobcmd.ExpireCommand(env), admincmd.KeyspaceCommand(env))
-	group("Other data", tablecmd.Command(env, importcmd.TableCommand(env)), querycmd.QueryCommand(env), queuecmd.Command(env),
+	group("Other data",
+		tablecmd.Command(env, importcmd.TableCommand(env)), querycmd.QueryCommand(env), queuecmd.Command(env),
 		lockcmd.Command(env), lockcmd.LocksCommand(env), importcmd.ImportCommand(env), importcmd.ExportCommand(env))
-	group("Events, jobs", jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
+	group("Events, jobs",
+		jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
 		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.JobCommand(env), jobcmd.TaskCommand(env))
-	group("Cluster", startcmd.StartCommand(env), startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
-		admincmd.NodeCommand(env), admincmd.RangeCommand(env), admincmd.PlacementCommand(env), admincmd.UpgradeCommand(env))
-	group("Backup", backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env), backupcmd.RewindCommand(env),
+	group("Cluster",
+		startcmd.StartCommand(env), startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
+		admincmd.NodeCommand(env), admincmd.RangeCommand(env), admincmd.PlacementCommand(env),
+		admincmd.UpgradeCommand(env))
+	group("Backup",
+		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env), backupcmd.RewindCommand(env),
 		admincmd.RecoverCommand(env), admincmd.RetentionCommand(env), admincmd.EraseCommand(env))
-	group("Security", startcmd.CertCommand(env), authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
+	group("Security",
+		startcmd.CertCommand(env), authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
 		authcmd.GrantCommand(env), authcmd.RevokeCommand(env))
-	group("Tools", startcmd.DemoCommand(env), shell.Command(env, NewRoot), benchcmd.BenchCommand(env), benchcmd.CheckCommand(env),
+	group("Tools",
+		startcmd.DemoCommand(env), shell.Command(env, NewRoot), benchcmd.BenchCommand(env), benchcmd.CheckCommand(env),
 		benchcmd.SimCommand(env), versionCommand(env))
+
 	addHelp(env.Bind(root))
 	return root
 }

@@ -1,2 +1,2 @@
-// Package terminal groups the packages by which commands print results, show progress and ask their user.
+// Package terminal groups the packages that commands use to print results, show progress and prompt the user.
 package terminal

@@ -29,15 +29,18 @@ least the retention window. The command fails if an obstacle, such as a hold or 
 It also deletes finished jobs. The erasure continues without the command, and "locus status" shows its state.`,
 		Example: "  locus erase\n  locus erase --every 7d", Args: cli.ExactArgs(0),
 	}
+
 	wait := c.Flags().Bool("wait", false, "follow the last erasure without requesting another")
 	cancel := c.Flags().Bool("cancel", false, "cancel the running erasure")
 	every := c.Flags().String("every", "", "schedule erasures at this `interval`, such as 7d; 0 ends the schedule")
 	c.MarkFlagsMutuallyExclusive("wait", "cancel", "every")
+
 	c.RunE = env.WithChosenDeadline(func([]string) (_ cli.Action, err error) {
 		var interval time.Duration
 		if c.Flags().Changed("every") {
 			interval, err = duration.Parse(*every)
 		}
+
 		return func(ctx context.Context, db *client.DB) (err error) {
 			var e client.Erasure
 			switch {
@@ -51,7 +54,8 @@ It also deletes finished jobs. The erasure continues without the command, and "l
 				e, err = followErasure(ctx, env, db.Status, 0)
 			default:
 				if e, err = db.Erase(ctx); err == nil {
-					fmt.Fprintln(env.Err, `the erasure continues if this command ends; "locus erase --wait" follows it again`)
+					fmt.Fprintln(env.Err,
+						`the erasure continues if this command ends; "locus erase --wait" follows it again`)
 					e, err = followErasure(ctx, env, db.Status, e.Requested)
 				}
 			}
@@ -64,15 +68,23 @@ It also deletes finished jobs. The erasure continues without the command, and "l
 	return c
 }
 
-// followErasure prints the progress until the request with a timestamp is fulfilled. 0 means the last request.
-func followErasure(ctx context.Context, env *cli.Env, status func(context.Context) (client.Status, error), request client.Timestamp) (client.Erasure, error) {
-	for shown, unblocked := "", time.Now(); ; {
+// followErasure prints the progress until the erasure that was requested at a timestamp is complete. A request of 0
+// stands for the last one. It gives up once the erasure has been blocked for obstacleWait.
+func followErasure(
+	ctx context.Context, env *cli.Env, status func(context.Context) (client.Status, error), request client.Timestamp,
+) (client.Erasure, error) {
+	shown := ""
+	unblocked := time.Now()
+	for {
 		st, err := status(ctx)
 		e := st.Erasure
 		request = cmp.Or(request, e.Requested)
 		line := erasurePhase(e)
+
+		// An unavailable cluster is an obstacle like any other, and any other error ends the wait.
+		fatal := err != nil && (ctx.Err() != nil || cli.ExitStatus(err) != cli.StatusUnavailable)
 		switch {
-		case err != nil && (ctx.Err() != nil || cli.ExitStatus(err) != cli.StatusUnavailable):
+		case fatal:
 			return e, cmp.Or(ctx.Err(), err)
 		case err != nil || st.LocalView != nil:
 			line = "no placement driver answers"
@@ -86,8 +98,10 @@ func followErasure(ctx context.Context, env *cli.Env, status func(context.Contex
 			unblocked = time.Now()
 		}
 		if time.Since(unblocked) > obstacleWait {
-			return e, fmt.Errorf(`the erasure is blocked: %s; it then continues, and "locus erase --wait" follows it`, line)
+			return e, fmt.Errorf(
+				`the erasure is blocked: %s; it then continues, and "locus erase --wait" follows it`, line)
 		}
+
 		if line != shown {
 			fmt.Fprintln(env.Err, line)
 		}
@@ -100,7 +114,8 @@ func erasurePhase(e client.Erasure) string {
 	until := e.Until.Time().UTC().Format(time.RFC3339)
 	switch e.Phase {
 	case "deleting":
-		return "deleting expired records and the results kept for retries, idempotency keys and tasks, until at least " + until
+		return "deleting expired records and the results kept for retries, idempotency keys and tasks, " +
+			"until at least " + until
 	case "retaining":
 		return "waiting for the retention window, until " + until
 	case "rewriting":

@@ -16,7 +16,8 @@ import (
 	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
-const quotaUsage = "size of keys and values above which the keyspace takes no more data, such as 10GiB; 0 means no quota"
+const quotaUsage = "size of keys and values above which the keyspace takes no more data, such as 10GiB; " +
+	"0 means no quota"
 
 const auditUsage = "count all requests for the keyspace and its indexes in the nodes' audit logs"
 
@@ -46,7 +47,8 @@ With --merge on, small ranges merge after an hour without writes, but the bounda
 
 A keyspace above its --quota refuses writes that add data, as on a nearly full disk, until records are deleted or the quota is
 raised. Only an administrator of the cluster may change a quota, or end an audit with --audit=false.`,
-		Example: "  locus keyspace alter orders --replicas 5 --zones a,b,c --lease-zone a\n  locus keyspace alter orders --zones '' --lease-zone ''\n" +
+		Example: "  locus keyspace alter orders --replicas 5 --zones a,b,c --lease-zone a\n" +
+			"  locus keyspace alter orders --zones '' --lease-zone ''\n" +
 			"  locus keyspace alter orders --quota 10GiB\n  locus keyspace alter --system --lease-region eu",
 		Args: func(c *cobra.Command, args []string) error {
 			if system {
@@ -55,12 +57,16 @@ raised. Only an administrator of the cluster may change a quota, or end an audit
 			return cli.ExactArgs(1)(c, args)
 		},
 	}
-	c.Flags().IntVar(&replicas, "replicas", 0, "replicas of each range, up to 7; an even number survives no more failures than the odd one below it")
-	c.Flags().BoolVar(&system, "system", false, "instead of NAME, alter the system range, whose leaseholder runs the placement driver")
+
+	c.Flags().IntVar(&replicas, "replicas", 0,
+		"replicas of each range, up to 7; an even number survives no more failures than the odd one below it")
+	c.Flags().BoolVar(&system, "system", false,
+		"instead of NAME, alter the system range, whose leaseholder runs the placement driver")
 	rules.add(c)
 	c.Flags().Var(&merge, "merge", mergeUsage)
 	c.Flags().Var(&quota, "quota", quotaUsage)
 	c.Flags().BoolVar(&audit, "audit", false, auditUsage)
+
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		change := client.KeyspaceChange{Replicas: replicas, Merge: client.MergePolicy(merge)}
 		if c.Flags().Changed("replicas") && replicas < 1 {
@@ -69,9 +75,15 @@ raised. Only an administrator of the cluster may change a quota, or end an audit
 		change.Quota = ifGiven(c, "quota", uint64(quota))
 		change.Audited = ifGiven(c, "audit", audit)
 		rules.change(c, &change)
-		if !slices.ContainsFunc([]string{"replicas", "regions", "zones", "lease-region", "lease-zone", "strict", "audit", "merge", "quota"}, c.Flags().Changed) {
-			return nil, errors.New("locus keyspace alter needs --replicas, --regions, --zones, --lease-region, --lease-zone, --strict, --audit, --merge or --quota")
+
+		settings := []string{
+			"replicas", "regions", "zones", "lease-region", "lease-zone", "strict", "audit", "merge", "quota",
 		}
+		if !slices.ContainsFunc(settings, c.Flags().Changed) {
+			return nil, errors.New(
+				"locus keyspace alter needs --replicas, --regions, --zones, --lease-region, --lease-zone, --strict, --audit, --merge or --quota")
+		}
+
 		return func(ctx context.Context, db *client.DB) error {
 			if system {
 				return db.AlterSystem(ctx, change)
@@ -100,6 +112,7 @@ func (f *ruleFlags) add(c *cobra.Command) {
 	c.Flags().BoolVar(&f.strict, "strict", false, "never make a replica outside --regions and --zones")
 }
 
+// change copies the rules whose flags were given into a change of a keyspace.
 func (f *ruleFlags) change(c *cobra.Command, to *client.KeyspaceChange) {
 	to.Regions = trimmed(f.regions)
 	to.Zones = trimmed(f.zones)
@@ -116,6 +129,7 @@ func trimmed(names []string) []string {
 	return names
 }
 
+// ifGiven returns a pointer to the value if the flag was given, and otherwise nil.
 func ifGiven[T any](c *cobra.Command, flag string, value T) *T {
 	if !c.Flags().Changed(flag) {
 		return nil
@@ -123,12 +137,12 @@ func ifGiven[T any](c *cobra.Command, flag string, value T) *T {
 	return &value
 }
 
-// hasRules says whether somebody has said where a keyspace's replicas should be, or how many.
+// hasRules reports whether a keyspace has placement rules or an explicit number of replicas.
 func hasRules(k client.KeyspaceInfo) bool {
 	return k.Replicas != 0 || rulesText(k) != ""
 }
 
-// replicasText describes where a keyspace wants its replicas.
+// replicasText describes the number of replicas of a keyspace, and its placement rules.
 func replicasText(k client.KeyspaceInfo) string {
 	return fmt.Sprint(cmp.Or(k.Replicas, inventory.DefaultReplicas)) + rulesText(k)
 }

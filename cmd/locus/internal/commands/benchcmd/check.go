@@ -66,28 +66,42 @@ five minutes or more fails if no ranges have merged.
 
 Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Linux. On other systems, leave them out of
 --nemesis.`,
-		Example: "  locus check\n  locus check --rtt 20ms --node-flags '--reads index' --history run1\n  locus check --existing-cluster --addr 10.0.0.4:7400 --time 10m --history run2\n  locus check --time 10m --nemesis partition,kill --verbose\n  locus check --nodes 5 --clients 16 --seed 42 --output json",
-		Args:    cli.ExactArgs(0),
+		Example: "  locus check\n" +
+			"  locus check --rtt 20ms --node-flags '--reads index' --history run1\n" +
+			"  locus check --existing-cluster --addr 10.0.0.4:7400 --time 10m --history run2\n" +
+			"  locus check --time 10m --nemesis partition,kill --verbose\n" +
+			"  locus check --nodes 5 --clients 16 --seed 42 --output json",
+		Args: cli.ExactArgs(0),
 	}
+
 	all := lists.Map(check.Faults(), func(f check.Fault) string { return string(f) })
-	d := check.Options{}.WithDefaults()
+	defaults := check.Options{}.WithDefaults()
 	f := c.Flags()
-	f.DurationVar(&o.Time, "time", d.Time, "how long to run clients and inject faults; at most 1h")
+	f.DurationVar(&o.Time, "time", defaults.Time, "how long to run clients and inject faults; at most 1h")
 	f.StringSliceVar(&o.nemesis, "nemesis", all, "faults to inject, or none")
-	f.IntVar(&o.Clients, "clients", d.Clients, "number of clients; each runs six concurrent operations, one or two for events and two for transactions")
-	f.IntVar(&o.Nodes, "nodes", d.Nodes, "nodes to start")
+	f.IntVar(&o.Clients, "clients", defaults.Clients,
+		"number of clients; each runs six concurrent operations, one or two for events and two for transactions")
+	f.IntVar(&o.Nodes, "nodes", defaults.Nodes, "nodes to start")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed for choosing faults; 0 picks one")
 	rttFlag(c, &o.RTT)
-	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows, the webhook and the app")
-	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists, and the app")
+	f.BoolVar(&o.NoEvents, "no-events", false,
+		"leave out watchers, triggers, schedules, windows, the webhook and the app")
+	f.BoolVar(&o.NoTransactions, "no-transactions", false,
+		"leave out the transactions on accounts and lists, and the app")
 	f.BoolVar(&o.NoBackups, "no-backups", false, "leave out the continuous backup and its restores")
-	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation; with --existing-cluster, keep the scratch keyspaces")
-	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over, and at the end the errors that clients got")
+	f.BoolVar(&o.Keep, "keep", false,
+		"keep logs and data, and print their directory, even without a violation; with --existing-cluster, keep the scratch keyspaces")
+	f.BoolVar(&o.verbose, "verbose", false,
+		"print each fault when it is over, and at the end the errors that clients got")
 	f.StringVar(&o.nodeFlags, "node-flags", "", "additional flags for each node, separated by spaces")
-	f.DurationVar(&o.ClockOffset, "clock-offset", check.MaxClockOffset, "how far the wall clock of a node is ahead or behind; at most 90ms")
+	f.DurationVar(&o.ClockOffset, "clock-offset", check.MaxClockOffset,
+		"how far the wall clock of a node is ahead or behind; at most 90ms")
 	f.StringVar(&o.History, "history", "", "write the whole history and an HTML page to this `DIRECTORY`")
-	f.BoolVar(&o.existing, "existing-cluster", false, "run on the cluster of --addr, in scratch keyspaces and without injecting faults")
-	f.StringSliceVar(&o.HTTP, "http", nil, "with --existing-cluster, the `URLs` of the HTTP API (default: the addresses that the nodes report)")
+	f.BoolVar(&o.existing, "existing-cluster", false,
+		"run on the cluster of --addr, in scratch keyspaces and without injecting faults")
+	f.StringSliceVar(&o.HTTP, "http", nil,
+		"with --existing-cluster, the `URLs` of the HTTP API (default: the addresses that the nodes report)")
+
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := errors.Join(o.chooseCluster(env, cmd), o.complete()); err != nil {
 			return cli.Usage(err)
@@ -114,7 +128,8 @@ func checkRemoveCommand(env *cli.Env) *cobra.Command {
 			if found == 0 {
 				return fmt.Errorf("the cluster has no keyspaces of %s", name)
 			}
-			return env.PrintResult(map[string]any{"name": name, "keyspaces": found}, "removed %d keyspaces of %s\n", found, name)
+			return env.PrintResult(map[string]any{"name": name, "keyspaces": found},
+				"removed %d keyspaces of %s\n", found, name)
 		})),
 	}
 }
@@ -129,9 +144,11 @@ func (o *checkFlags) chooseCluster(env *cli.Env, cmd *cobra.Command) error {
 	}
 	for _, name := range []string{"nemesis", "nodes", "node-flags", "clock-offset", "rtt", "seed"} {
 		if cmd.Flags().Changed(name) {
-			return fmt.Errorf("--%s cannot be combined with --existing-cluster, which starts no nodes and injects no faults", name)
+			return fmt.Errorf(
+				"--%s cannot be combined with --existing-cluster, which starts no nodes and injects no faults", name)
 		}
 	}
+
 	options, err := env.ClientOptions()
 	o.Existing = &options
 	o.Note = func(text string) { fmt.Fprintln(env.Err, text) }
@@ -147,11 +164,13 @@ func (o *checkFlags) complete() (err error) {
 			o.Faults = append(o.Faults, check.Fault(f))
 		}
 	}
+
 	for name, n := range map[string]int64{"time": int64(o.Time), "clients": int64(o.Clients), "nodes": int64(o.Nodes)} {
 		if n == 0 { // check.Options takes 0 for the default
 			return fmt.Errorf("--%s must not be 0", name)
 		}
 	}
+
 	if o.Seed == 0 && !o.existing {
 		o.Seed = 1 + rand.Uint64N(1<<32) // short enough to type
 	}
@@ -167,6 +186,8 @@ func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
 			return err
 		}
 	}
+
+	// Show either each fault or the progress of the load.
 	var step *progress.Step
 	if o.verbose {
 		fmt.Fprintln(env.Err, check.Heading)
@@ -178,6 +199,7 @@ func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
 		defer stop()
 		o.Started = func() { go tick(ticking, step, int64(o.Time/time.Second)) }
 	}
+
 	sum, err := check.Run(ctx, o.Options)
 	if step != nil {
 		step.Done()
@@ -185,19 +207,22 @@ func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
 	if o.verbose && sum.Errors != "" {
 		fmt.Fprintf(env.Err, "errors that clients got:%s\n", sum.Errors)
 	}
-	var v *check.Violation
-	wrong := errors.As(err, &v)
+
+	// A run that was interrupted, or that failed before its load began, has no summary to print.
+	var violation *check.Violation
+	violated := errors.As(err, &violation)
+	failedEarly := err != nil && sum.Took == 0 && !violated
 	switch {
-	case ctx.Err() != nil, err != nil && sum.Took == 0 && !wrong:
+	case ctx.Err() != nil, failedEarly:
 		return err
 	case env.JSON():
 		out := CheckJSON{Summary: sum, OK: err == nil}
 		if err != nil {
 			out.Error = cli.ErrorLine(err)
 		}
-		if wrong {
+		if violated {
 			out.Violation = true
-			out.History = v.Files
+			out.History = violation.Files
 		}
 		if err := output.JSON(env.Out, out); err != nil {
 			return err
@@ -205,8 +230,9 @@ func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
 	default:
 		printCheck(env.Out, sum, err == nil)
 	}
-	if wrong && len(v.Files) > 0 {
-		return fmt.Errorf("violation: %w (history: %s)", err, strings.Join(v.Files, ", "))
+
+	if violated && len(violation.Files) > 0 {
+		return fmt.Errorf("violation: %w (history: %s)", err, strings.Join(violation.Files, ", "))
 	}
 	return err
 }

@@ -25,11 +25,13 @@ The exit status is 0 if the history is correct. It is 1 if the history is wrong,
 		Example: "  locus check history evidence\n  locus check history evidence/lists.edn --page lists.html",
 		Args:    cli.ExactArgs(1),
 	}
+
 	page := c.Flags().String("page", "", "also write the HTML page to this `file`")
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if strings.HasSuffix(*page, ".edn") {
 			return cli.Usage(fmt.Errorf("--page %s would overwrite a history; name an HTML file", *page))
 		}
+
 		sum, err := check.Recheck(args[0], *page)
 		out := historyJSON{OK: err == nil, HistorySummary: sum, Violation: errors.As(err, new(*check.Violation))}
 		if err != nil {
@@ -38,6 +40,7 @@ The exit status is 0 if the history is correct. It is 1 if the history is wrong,
 		if out.Violation {
 			err = fmt.Errorf("violation: %w", err)
 		}
+
 		if env.JSON() {
 			return errors.Join(err, output.JSON(env.Out, out))
 		}

@@ -28,15 +28,15 @@ type sale struct {
 	orders [len(buyers)]orders
 }
 
-// orders is what one buyer was told.
+// orders records the attempts of one buyer, and the answers that it got.
 type orders struct {
 	tried  int64
 	bought []salesapp.Sale
 	err    error
 }
 
-// startSale moves the app's lease to a store, which then runs the procedure, and starts the buyers. The caller must call
-// stop.
+// startSale moves the app's lease to a store, which then runs the procedure, and starts the buyers. The caller must
+// call stop.
 func (d *demo) startSale(ctx context.Context, on client.StoreID) (*sale, error) {
 	places, err := d.places(ctx, salesapp.Name)
 	if err != nil {
@@ -45,8 +45,9 @@ func (d *demo) startSale(ctx context.Context, on client.StoreID) (*sale, error) 
 	if err := d.transfer(ctx, salesapp.Name, places[0].ID, on); err != nil {
 		return nil, err
 	}
+
 	s := &sale{}
-	// The calls ignore the prober's context, so that stop leaves none with an unknown outcome.
+	// The calls ignore the prober's context, so that stop leaves no call with an unknown outcome.
 	s.prober = startProber(ctx, len(buyers), func(_ context.Context, i int) error {
 		o := &s.orders[i]
 		o.tried++
@@ -73,7 +74,9 @@ func (d *demo) endSale(ctx context.Context, s *sale) error {
 			told[order] = true
 		}
 	}
-	err := check.Poll(ctx, stepTimeout, func() (bool, error) { // until the trigger and the later calls have run
+
+	// The effects are complete only once the trigger and the later calls have run.
+	err := check.Poll(ctx, stepTimeout, func() (bool, error) {
 		effects, err := salesapp.Tickets.Read(ctx, d.db)
 		if err == nil {
 			err = effects.Check(told)
@@ -83,6 +86,7 @@ func (d *demo) endSale(ctx context.Context, s *sale) error {
 	if err != nil {
 		return fmt.Errorf("checking the sale: %w", err)
 	}
+
 	pause, calls := s.longest(func(int) bool { return true })
 	d.say("the sale paused for %s and went on: %d calls, none failed; %d seats, each sold once; %d mails in the queue",
 		output.Duration(pause), calls, len(told), len(told))

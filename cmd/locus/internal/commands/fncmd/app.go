@@ -23,30 +23,40 @@ import (
 // DeployCommand returns "locus deploy".
 func DeployCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "deploy [DIR|FILE]", Short: "Build an app, and bring the cluster up to date with its code", Args: oneProject,
+		Use:   "deploy [DIR|FILE]",
+		Short: "Build an app, and bring the cluster up to date with its code",
+		Args:  oneProject,
 		Long: `Build a project as "locus fn build" does, or read a .wasm file. Then create what the code declares, and activate its
 functions. If a deploy stops early, run it again. To roll back, deploy the earlier code.`,
 		Example: "  locus deploy\n  locus deploy tickets.wasm --app tickets-staging --dry-run",
 	}
+
 	var o appclient.Options
 	name := appFlag(c)
 	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the plan; change nothing")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove what the code does not declare, with its data")
+
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		return func(ctx context.Context, db *client.DB) error {
 			file, code, err := moduleOf(ctx, env, args)
-			m := appclient.Module{Code: code}
-			app := appName(*name, file)
-			if err == nil {
-				m.Definition, err = wasm.Definition(ctx, code)
-			}
-			if err == nil && o.Prune && !o.DryRun && env.Confirm != nil {
-				if err = deploy(ctx, toStderr(env), db, app, m, appclient.Options{DryRun: true, Prune: true}); err == nil && !env.Confirm(ctx) {
-					err = errors.New("canceled; nothing was changed")
-				}
-			}
 			if err != nil {
 				return err
+			}
+			app := appName(*name, file)
+			m := appclient.Module{Code: code}
+			if m.Definition, err = wasm.Definition(ctx, code); err != nil {
+				return err
+			}
+
+			// Pruning deletes data, so an interactive user first sees the plan and confirms it.
+			if o.Prune && !o.DryRun && env.Confirm != nil {
+				err := deploy(ctx, toStderr(env), db, app, m, appclient.Options{DryRun: true, Prune: true})
+				if err != nil {
+					return err
+				}
+				if !env.Confirm(ctx) {
+					return errors.New("canceled; nothing was changed")
+				}
 			}
 			return deploy(ctx, env, db, app, m, o)
 		}, nil
@@ -55,19 +65,22 @@ functions. If a deploy stops early, run it again. To roll back, deploy the earli
 }
 
 func appFlag(c *cobra.Command) *string {
-	return c.Flags().String("app", "", "the name of the app; default: that of the project's directory, or of the .wasm file")
+	return c.Flags().String("app", "",
+		"the name of the app; default: that of the project's directory, or of the .wasm file")
 }
 
 func appName(flag, file string) string {
 	return cmp.Or(flag, strings.TrimSuffix(filepath.Base(file), ".wasm"))
 }
 
+// toStderr returns a copy of env that prints its results on the error stream.
 func toStderr(env *cli.Env) *cli.Env {
 	changed := *env
 	changed.Out = env.Err
 	return &changed
 }
 
+// moduleOf reads the .wasm file that the arguments name, or else builds their project.
 func moduleOf(ctx context.Context, env *cli.Env, args []string) (file string, code []byte, err error) {
 	if len(args) == 1 && filepath.Ext(args[0]) == ".wasm" {
 		code, err = os.ReadFile(args[0])
@@ -81,10 +94,14 @@ func moduleOf(ctx context.Context, env *cli.Env, args []string) (file string, co
 	return p.Output, code, err
 }
 
-func deploy(ctx context.Context, env *cli.Env, db *client.DB, app string, m appclient.Module, o appclient.Options) error {
+func deploy(
+	ctx context.Context, env *cli.Env, db *client.DB, app string, m appclient.Module, o appclient.Options,
+) error {
 	if !env.JSON() {
 		o.OnStep = func(step string) { fmt.Fprintln(env.Out, step) }
 	}
+
+	// In each case, reportPlan prints the warnings and then returns err if there is one.
 	plan, err := appclient.Deploy(ctx, db, app, m, o)
 	switch {
 	case len(plan.Steps) == 0:
@@ -102,8 +119,11 @@ func reportPlan(env *cli.Env, plan appclient.Plan, err error, lines ...string) e
 	}
 	if err != nil {
 		return err
-	} else if len(plan.Unused) > 0 {
-		lines = append(lines, `not in the code, and kept until "locus deploy --prune": `+strings.Join(plan.Unused, ", "))
+	}
+
+	if len(plan.Unused) > 0 {
+		lines = append(lines,
+			`not in the code, and kept until "locus deploy --prune": `+strings.Join(plan.Unused, ", "))
 	}
 	return env.PrintResult(plan, "%s\n", strings.Join(lines, "\n"))
 }
@@ -111,8 +131,14 @@ func reportPlan(env *cli.Env, plan appclient.Plan, err error, lines ...string) e
 // AppCommand returns "locus app".
 func AppCommand(env *cli.Env) *cobra.Command {
 	list := &cobra.Command{Use: "list", Short: "List the apps", Example: "  locus app list", Args: cli.ExactArgs(0)}
-	list.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error { return listApps(ctx, env, db) }))
-	verb := func(name, short string, f func(context.Context, *cli.Env, *client.DB, string) error) (*cobra.Command, cli.Prepare) {
+	list.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
+		return listApps(ctx, env, db)
+	}))
+
+	// verb returns a subcommand whose argument is an app. It also returns the command's cli.Prepare, for a guard.
+	verb := func(
+		name, short string, f func(context.Context, *cli.Env, *client.DB, string) error,
+	) (*cobra.Command, cli.Prepare) {
 		prepare := func(args []string) (cli.Action, error) {
 			return func(ctx context.Context, db *client.DB) error { return f(ctx, env, db, args[0]) }, nil
 		}
@@ -121,6 +147,7 @@ func AppCommand(env *cli.Env) *cobra.Command {
 			RunE: env.WithoutDeadline(prepare),
 		}, prepare
 	}
+
 	show, _ := verb("show", "Show what an app has, and how its calls have run", showApp)
 	resume, _ := verb("resume", "Resume an app's queues, triggers and schedules", resumeApp)
 	drop, prepare := verb("drop", "Delete an app with its data, functions and jobs", dropApp)
@@ -128,6 +155,7 @@ func AppCommand(env *cli.Env) *cobra.Command {
 		_, err := appclient.Read(ctx, db, args[0])
 		return cli.Removal{Action: "drop", Keyspace: args[0], Span: db.Keyspace(args[0]).All()}, err
 	}, env.WithoutDeadline, prepare)
+
 	return cli.CommandGroup("app", "List, inspect and drop apps", show.Example, list, show, resume, drop)
 }
 
@@ -143,15 +171,20 @@ func dropApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 	return env.PrintResult(map[string]string{"dropped": name}, "dropped %s\n", name)
 }
 
-// listing has rows both as a table and as JSON objects, whose members are named after the columns.
+// listing collects rows both as a table and as JSON objects, whose members are named after the columns.
 type listing struct {
 	*output.Table
 	columns []string
 	objects []map[string]any
 }
 
+// newListing returns an empty listing. The names of the columns are separated by spaces.
 func newListing(columns string) *listing {
-	return &listing{output.NewTable(strings.Fields(strings.ToUpper(columns))...), strings.Fields(columns), []map[string]any{}}
+	return &listing{
+		output.NewTable(strings.Fields(strings.ToUpper(columns))...),
+		strings.Fields(columns),
+		[]map[string]any{},
+	}
 }
 
 func (l *listing) add(values ...any) {
@@ -168,6 +201,7 @@ func (l *listing) add(values ...any) {
 	l.Row(cells...)
 }
 
+// appStates names the state of an app, by its Record.Unfinished.
 var appStates = map[bool]string{false: "deployed", true: "deploy unfinished"}
 
 func listApps(ctx context.Context, env *cli.Env, db *client.DB) error {
@@ -191,6 +225,7 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 	if err != nil {
 		return err
 	}
+
 	tables := newListing("table key partitioned indexes required ttl read_only")
 	for _, table := range slices.Sorted(maps.Keys(app.Tables)) {
 		t := app.Tables[table]
@@ -200,14 +235,18 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 		}
 		tables.add(name+":"+table, t.Key, !t.Colocated, indexes, t.Required, t.TTL, t.Moving)
 	}
+
 	queues := newListing("queue ready delayed in_flight dead paused")
 	for _, q := range app.Queues {
 		queues.add(q.Name, q.Ready, q.Delayed, q.InFlight, q.Dead, q.Paused)
 	}
+
 	jobs := newListing("job kind state version on")
 	for _, j := range app.Jobs {
 		jobs.add(j.ID, j.Kind, j.State, j.Version, output.Printable([]byte(cmp.Or(j.Cron, j.Where))))
 	}
+
+	// In JSON, each listing is named by the plural of its first column. The text omits empty listings.
 	text := fmt.Sprintf("%s: %s, module %.12s\n", name, appStates[app.Unfinished], app.Hash)
 	object := map[string]any{"app": name, "state": appStates[app.Unfinished], "module": app.Hash}
 	for _, l := range []*listing{tables, queues, jobs, functions} {
@@ -219,10 +258,15 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 	return env.PrintResult(object, "%s", text)
 }
 
-// listCalls says how the calls of the active versions have run.
+// listCalls lists the active versions of an app's functions, each with its number of calls, the share of them that
+// finished in one range, and the reasons why the others did not.
 func listCalls(ctx context.Context, db *client.DB, app appclient.App) (*listing, error) {
 	l := newListing("function kind version calls one_command others")
 	report, err := db.FunctionStats(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+
 	for _, f := range slices.DeleteFunc(app.Functions, func(f client.FunctionInfo) bool { return !f.Active }) {
 		stats := client.FunctionStats{}
 		share := ""
@@ -238,5 +282,5 @@ func listCalls(ctx context.Context, db *client.DB, app appclient.App) (*listing,
 		}
 		l.add(f.Name, f.Kind, f.Version, stats.Calls, share, stats.LeftHome)
 	}
-	return l, err
+	return l, nil
 }

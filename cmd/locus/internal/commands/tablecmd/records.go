@@ -27,7 +27,7 @@ import (
 
 const keyHelp = `A key has one argument for each field, or is one tuple such as '("acme", 7)'.`
 
-// values returns the values of a key.
+// values returns the values of a key, which is given as one tuple or as one argument for each field.
 func values(args []string) (all []any) {
 	if len(args) == 1 && strings.HasPrefix(args[0], "(") {
 		if t, err := tuple.Parse(args[0]); err == nil {
@@ -40,6 +40,7 @@ func values(args []string) (all []any) {
 	return all
 }
 
+// writeRecord prints a record as one line of JSON.
 func writeRecord(w io.Writer, record []byte) error {
 	var line bytes.Buffer // a plain put may have stored several lines
 	if err := json.Compact(&line, record); err != nil {
@@ -56,8 +57,10 @@ func ttlFlag(c *cobra.Command) *string {
 func writeCommand(env *cli.Env, verb, short string) *cobra.Command {
 	c := &cobra.Command{
 		Use: verb + " TABLE RECORD...", Short: short, Args: cobra.MinimumNArgs(2),
-		Long: short + " in one transaction. An argument has JSON objects, or an array of them; \"-\" reads standard input.\n" +
-			"If a key or a unique value is taken, nothing is written and the exit status is 4. For many records, use locus table import.",
+		Long: short + " in one transaction. " +
+			"An argument has JSON objects, or an array of them; \"-\" reads standard input.\n" +
+			"If a key or a unique value is taken, nothing is written and the exit status is 4. " +
+			"For many records, use locus table import.",
 		Example: "  locus table " + verb + " people '{\"id\":1,\"email\":\"ann@example.com\"}'",
 	}
 	ttl := ttlFlag(c)
@@ -67,13 +70,15 @@ func writeCommand(env *cli.Env, verb, short string) *cobra.Command {
 			given := []byte(arg)
 			if arg == cli.FromInput {
 				var err error
-				if given, err = cli.ReadInput(env.Input(ctx), "standard input", client.MaxBatchBytes, "transaction"); err != nil {
+				given, err = cli.ReadInput(env.Input(ctx), "standard input", client.MaxBatchBytes, "transaction")
+				if err != nil {
 					return err
 				}
 			}
 			records = append(append(records, given...), '\n')
 		}
-		return tableclient.WriteRecords(ctx, db, txops.Op{Op: "table." + verb, Table: t.Name(), TTL: *ttl}, records)
+		op := txops.Op{Op: "table." + verb, Table: t.Name(), TTL: *ttl}
+		return tableclient.WriteRecords(ctx, db, op, records)
 	}))
 	return c
 }
@@ -87,7 +92,8 @@ func updateCommand(env *cli.Env) *cobra.Command {
 	}
 	ttl := ttlFlag(c)
 	set := c.Flags().String("set", "", "a JSON object that is merged into the record; null removes a field")
-	replace := c.Flags().Bool("replace", false, "give each field exactly its value in --set, even null, without merging")
+	replace := c.Flags().Bool("replace", false,
+		"give each field exactly its value in --set, even null, without merging")
 	c.MarkFlagsOneRequired("set")
 	c.RunE = env.WithDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
 		op := txops.Op{Op: "table.update", Table: t.Name(), Set: []byte(*set), TTL: *ttl}
@@ -106,8 +112,10 @@ func updateCommand(env *cli.Env) *cobra.Command {
 func getCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "get TABLE KEY...", Short: "Print records by their keys", Args: cobra.MinimumNArgs(2),
-		Long:    "Print the record of each key, from one snapshot, and then fail if any is missing. Several keys cannot be tuples.\n" + keyHelp,
-		Example: "  locus table get box:seats acme A7\n  locus table get people 1 2 3\n  locus table get people --index by-email ann@example.com",
+		Long: "Print the record of each key, from one snapshot, and then fail if any is missing. " +
+			"Several keys cannot be tuples.\n" + keyHelp,
+		Example: "  locus table get box:seats acme A7\n  locus table get people 1 2 3\n" +
+			"  locus table get people --index by-email ann@example.com",
 	}
 	index := c.Flags().String("index", "", "a unique index, whose values are given instead of the key")
 	var asOf cli.AtFlag
@@ -119,8 +127,11 @@ func getCommand(env *cli.Env) *cobra.Command {
 		}
 		record, err := tableclient.GetAt(ctx, db, at, t, *index, values(args))
 		if len(args) > 1 && errors.Is(err, tables.ErrInvalid) { // the arguments are not one key
-			return tableclient.ReadAt(ctx, db, at, func(r txn.Reader) error { return printMany(env.Out, r, t, *index, args) })
-		} else if err != nil {
+			return tableclient.ReadAt(ctx, db, at, func(r txn.Reader) error {
+				return printMany(env.Out, r, t, *index, args)
+			})
+		}
+		if err != nil {
 			return err
 		}
 		return writeRecord(env.Out, record)
@@ -130,15 +141,21 @@ func getCommand(env *cli.Env) *cobra.Command {
 
 // printMany prints the records of several keys, whose values follow each other in args.
 func printMany(w io.Writer, r txn.Reader, t *tables.Table, index string, args []string) error {
-	s, err := t.Describe(r)
+	spec, err := t.Describe(r)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(s.Indexes, func(x tables.Index) bool { return x.Name == index }); i >= 0 {
-		s.Key = s.Indexes[i].Fields
+	fields := spec.Key
+	if i := slices.IndexFunc(spec.Indexes, func(x tables.Index) bool { return x.Name == index }); i >= 0 {
+		fields = spec.Indexes[i].Fields
 	}
-	keys := slices.Collect(slices.Chunk(values(args), len(s.Key)))
+
+	keys := slices.Collect(slices.Chunk(values(args), len(fields)))
 	rows, err := t.GetMany(r, index, keys)
+	if err != nil {
+		return err
+	}
+
 	var missing []string
 	for i, row := range rows {
 		if row == nil {
@@ -150,15 +167,18 @@ func printMany(w io.Writer, r txn.Reader, t *tables.Table, index string, args []
 	if missing != nil {
 		return t.Errorf(tables.ErrNotFound, "%s", strings.Join(missing, ", "))
 	}
-	return err
+	return nil
 }
 
-// queryFlags registers the flags that select records, and returns the query for the values of the first fields.
+// queryFlags registers the flags that select records. The function that it returns builds the query from those flags
+// and from the values of the first fields.
 func queryFlags(c *cobra.Command) func(args []string) tables.Query {
 	index := c.Flags().String("index", "", "the index to use; default: the primary key")
-	for name, relation := range map[string]string{"from": "at least", "after": "above", "through": "at most", "before": "below"} {
+	relations := map[string]string{"from": "at least", "after": "above", "through": "at most", "before": "below"}
+	for name, relation := range relations {
 		c.Flags().String(name, "", "only records in which the next field is "+relation+" this value")
 	}
+
 	bound := func(name string) any {
 		if f := c.Flags().Lookup(name); f.Changed {
 			return f.Value.String()
@@ -166,11 +186,14 @@ func queryFlags(c *cobra.Command) func(args []string) tables.Query {
 		return nil
 	}
 	return func(args []string) tables.Query {
-		return tables.Query{Index: *index, Equal: values(args), From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before")}
+		return tables.Query{
+			Index: *index, Equal: values(args),
+			From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before"),
+		}
 	}
 }
 
-// rowWarner returns a function that prints the first warning of all the rows that it gets.
+// rowWarner returns a function that prints the warning of a row. Over all its calls, it prints only the first warning.
 func rowWarner(env *cli.Env) func(...*tables.Row) {
 	warned := false
 	return func(rows ...*tables.Row) {
@@ -185,10 +208,14 @@ func rowWarner(env *cli.Env) func(...*tables.Row) {
 
 func scanCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "scan TABLE [VALUE...]", Short: "Print records in the order of the key or of an index", Args: cobra.MinimumNArgs(1),
-		Long: "Print records as JSON Lines, from one snapshot. The values fix the first fields of the key or of the index, and the\n" +
+		Use:   "scan TABLE [VALUE...]",
+		Short: "Print records in the order of the key or of an index",
+		Args:  cobra.MinimumNArgs(1),
+		Long: "Print records as JSON Lines, from one snapshot. " +
+			"The values fix the first fields of the key or of the index, and the\n" +
 			"flags can bound the next field. For other conditions, use locus query --table.",
-		Example: "  locus table scan box:seats acme\n  locus table scan orders --index by-customer ann --from 10 --reverse --limit 20",
+		Example: "  locus table scan box:seats acme\n" +
+			"  locus table scan orders --index by-customer ann --from 10 --reverse --limit 20",
 	}
 	query := queryFlags(c)
 	reverse := c.Flags().Bool("reverse", false, "begin with the highest values")
@@ -196,11 +223,12 @@ func scanCommand(env *cli.Env) *cobra.Command {
 	offset := c.Flags().Int("offset", 0, "number of records to skip")
 	return onSnapshot(env, c, func(r txn.Reader, t *tables.Table, args []string) error {
 		q := query(args)
-		out := bufio.NewWriter(env.Out)
-		warnOf := rowWarner(env)
 		q.Reverse = *reverse
 		q.Limit = *limit
 		q.Offset = *offset
+
+		out := bufio.NewWriter(env.Out)
+		warnOf := rowWarner(env)
 		for row, err := range t.Scan(r, q) {
 			if err == nil {
 				warnOf(row)
@@ -216,7 +244,9 @@ func scanCommand(env *cli.Env) *cobra.Command {
 
 func countCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "count TABLE [VALUE...]", Short: "Print the number of records that a scan would print", Args: cobra.MinimumNArgs(1),
+		Use:     "count TABLE [VALUE...]",
+		Short:   "Print the number of records that a scan would print",
+		Args:    cobra.MinimumNArgs(1),
 		Example: "  locus table count orders --index by-customer ann",
 	}
 	query := queryFlags(c)
@@ -229,67 +259,93 @@ func countCommand(env *cli.Env) *cobra.Command {
 	})
 }
 
-// onSnapshot completes a command that reads a table as of the flag --at.
-func onSnapshot(env *cli.Env, c *cobra.Command, read func(r txn.Reader, t *tables.Table, args []string) error) *cobra.Command {
+// onSnapshot adds the flag --at to a command, and makes the command call read on a snapshot at that time.
+func onSnapshot(
+	env *cli.Env, c *cobra.Command, read func(r txn.Reader, t *tables.Table, args []string) error,
+) *cobra.Command {
 	var asOf cli.AtFlag
 	asOf.Register(c, "read the table as of this time")
-	c.RunE = env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+	run := func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
 		at, err := asOf.Resolve(ctx, db)
 		if err != nil {
 			return err
 		}
 		return tableclient.ReadAt(ctx, db, at, func(r txn.Reader) error { return read(r, t, args) })
-	}))
+	}
+	c.RunE = env.WithoutDeadline(onTable(run))
 	return c
 }
 
 func deleteCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "delete TABLE [KEY...]", Short: "Delete a record, or all that a scan or a condition selects", Args: cobra.MinimumNArgs(1),
-		Long: "Delete a record. " + keyHelp + "\nWith --all, delete the records that locus table scan prints for the same values and flags, in many transactions.\n" +
-			"With --where, each transaction checks the condition again. If the command is interrupted, repeat it. A condition about\n" +
-			"which a query would warn is refused, so write an optional field that perhaps no record has as value.pinned.",
-		Example: "  locus table delete people 1\n  locus table delete box:seats acme --all\n  locus table delete box:seats acme --where 'buyer == $b' --param b=ann",
+		Use:   "delete TABLE [KEY...]",
+		Short: "Delete a record, or all that a scan or a condition selects",
+		Args:  cobra.MinimumNArgs(1),
+		Long: "Delete a record. " + keyHelp +
+			"\nWith --all, delete the records that locus table scan prints for the same values and flags, " +
+			"in many transactions.\n" +
+			"With --where, each transaction checks the condition again. If the command is interrupted, repeat it. " +
+			"A condition about\n" +
+			"which a query would warn is refused, " +
+			"so write an optional field that perhaps no record has as value.pinned.",
+		Example: "  locus table delete people 1\n  locus table delete box:seats acme --all\n" +
+			"  locus table delete box:seats acme --where 'buyer == $b' --param b=ann",
 	}
+
 	query := queryFlags(c)
 	all := c.Flags().Bool("all", false, "delete all records that the values and the other flags select")
+	deletion := tableclient.Deletion{}
+	c.Flags().Var(cli.ConditionFlag(&deletion.Where), "where",
+		"delete the records for which this is true, as in \"locus query\"; KEY may be a partition")
+	cli.RegisterParams(c, &deletion.Params)
+
 	changed := func(flags ...string) bool { return slices.ContainsFunc(flags, c.Flags().Changed) }
-	d := tableclient.Deletion{}
 	scanFlags := []string{"index", "from", "after", "through", "before"}
-	c.Flags().Var(cli.ConditionFlag(&d.Where), "where", "delete the records for which this is true, as in \"locus query\"; KEY may be a partition")
-	cli.RegisterParams(c, &d.Params)
+
+	// With --where or its parameters, the command deletes by a condition.
 	describe := func(ctx context.Context, db *client.DB, _ []string) (cli.Removal, error) {
-		d.DB = db
-		span, where, err := d.Check(ctx)
-		return cli.Removal{Action: "delete", Keyspace: d.Table.Keyspaces()[0], Span: span, Where: where}, err
+		deletion.DB = db
+		span, where, err := deletion.Check(ctx)
+		return cli.Removal{Action: "delete", Keyspace: deletion.Table.Keyspaces()[0], Span: span, Where: where}, err
 	}
 	byCondition := env.Guard(c, describe, env.WithChosenDeadline, func(args []string) (_ cli.Action, err error) {
 		if len(args) > 2 || slices.Contains(args, "") || *all || changed(scanFlags...) || !changed("where") {
-			return nil, errors.New("parameters need --where, which takes a partition but no key, --all, --index or bounds")
+			return nil, errors.New(
+				"parameters need --where, which takes a partition but no key, --all, --index or bounds")
 		}
-		d.Table, err = tables.Open(args[0])
-		scope, unknown := env.Scope(args[0], strings.Join(args[1:], ""))
-		d.Prefix = scope.Prefix
+
+		// The first of these errors is returned with the action, which then does not run.
+		deletion.Table, err = tables.Open(args[0])
+		scope, scopeErr := env.Scope(args[0], strings.Join(args[1:], ""))
+		deletion.Prefix = scope.Prefix
 		return func(ctx context.Context, db *client.DB) error {
-			d.DB = db
-			return deleteMany(ctx, env, d.Run)
-		}, cmp.Or(err, unknown)
+			deletion.DB = db
+			return deleteMany(ctx, env, deletion.Run)
+		}, cmp.Or(err, scopeErr)
 	})
-	byKey := env.WithChosenDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+
+	// Otherwise it deletes one record, or with --all the records of a scan.
+	deleteByKey := func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		onlyKey := len(args) > 0 && !changed(scanFlags...)
 		switch {
-		case !*all && (len(args) == 0 || changed(scanFlags...)):
+		case !*all && !onlyKey:
 			return cli.Usage(errors.New("give the record's key and no other flags, or add --all"))
 		case cli.IsDryRun(c):
-			return tableclient.ReadAt(ctx, db, 0, func(r txn.Reader) error { return previewDelete(env, r, t, query(args), *all) })
+			return tableclient.ReadAt(ctx, db, 0, func(r txn.Reader) error {
+				return previewDelete(env, r, t, query(args), *all)
+			})
 		case *all:
 			return deleteAll(ctx, env, db, t, query(args))
 		}
+
 		found, err := tableclient.WriteKey(ctx, db, txops.Op{Op: "table.delete", Table: t.Name()}, values(args))
 		if err == nil && string(found) != "true" {
 			return t.Errorf(tables.ErrNotFound, "%s", strings.Join(args, " "))
 		}
 		return err
-	}))
+	}
+	byKey := env.WithChosenDeadline(onTable(deleteByKey))
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if changed("where", "param", "params") {
 			return byCondition(c, args)
@@ -304,9 +360,11 @@ func previewDelete(env *cli.Env, r txn.Reader, t *tables.Table, q tables.Query, 
 	s, err := t.Describe(r)
 	if err != nil {
 		return err
-	} else if !all && len(q.Equal) != len(s.Key) {
+	}
+	if !all && len(q.Equal) != len(s.Key) {
 		return cli.Usage(fmt.Errorf("give a value for each field of the key %s, or add --all", fieldsText(s.Key)))
 	}
+
 	n, err := t.Count(r, q)
 	if err != nil {
 		return err
@@ -327,7 +385,7 @@ func deleteAll(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	})
 }
 
-// deleteMany shows the progress and the result of a deletion.
+// deleteMany runs a deletion, and shows its progress and its result. run reports the size of each deleted batch.
 func deleteMany(ctx context.Context, env *cli.Env, run func(context.Context, func(int64)) error) error {
 	deleted := int64(0)
 	step := env.Progress().Step("delete", 0, progress.Things)

@@ -54,6 +54,7 @@ func (r *converter) convert(name string, value []byte) ([]byte, error) {
 		text = rawjson.Unquote(value)
 	}
 
+	// A type that the user has named comes first. Otherwise, Options.Text turns each scalar value into text.
 	c := r.typed[looseName(name)]
 	if c != nil {
 		c.seen.values++
@@ -61,12 +62,13 @@ func (r *converter) convert(name string, value []byte) ([]byte, error) {
 		c = &column{kind: Text}
 	}
 
-	switch trimmed := string(bytes.TrimSpace(text)); {
+	trimmed := string(bytes.TrimSpace(text))
+	switch {
 	case slices.Contains(r.options.Null, trimmed):
 		return nil, nil
 	case c == nil, string(value) == "null":
 		return value, nil
-	case c.kind == Comma && !quoted && isNumber(trimmed): // a point in a number of JSON never separates thousands
+	case c.kind == Comma && !quoted && isNumber(trimmed): // in a JSON number, a point never separates thousands
 		return value, nil
 	case c.kind != Text && trimmed == "":
 		return nil, nil
