@@ -29,7 +29,7 @@ const unmetShown = 10
 
 // whatIf holds the flags of "placement simulate".
 type whatIf struct {
-	view, save         string
+	load, save         string
 	add                int
 	addRegion          string
 	stopRegions        []string
@@ -52,7 +52,7 @@ before it removes the last replica that can be read that far back.`,
 			"  locus placement simulate --view cluster.json --decommission 3",
 		Args: cli.ExactArgs(0),
 	}
-	c.Flags().StringVar(&f.view, "view", "", "load the cluster from a file written by --save instead of contacting a node")
+	c.Flags().StringVar(&f.load, "view", "", "load the cluster from a file written by --save instead of contacting a node")
 	c.Flags().StringVar(&f.save, "save", "", "write the cluster to a new file, as it is before the other flags change it")
 	c.Flags().IntVar(&f.add, "add", 0, "number of empty nodes to add, each in the zone with the fewest nodes")
 	c.Flags().StringVar(&f.addZone, "add-zone", "", "zone of the nodes added by --add")
@@ -73,10 +73,10 @@ before it removes the last replica that can be read that far back.`,
 		if err := f.validate(); err != nil {
 			return cli.Usage(err)
 		}
-		if f.view == "" {
+		if f.load == "" {
 			return live(cmd, args)
 		}
-		cluster, err := readCluster(f.view)
+		cluster, err := readCluster(f.load)
 		if err != nil {
 			return err
 		}

@@ -47,8 +47,8 @@ func formatBelowComment(text []byte) (Format, error) {
 		return JSON, nil
 	}
 	if lines := commentLines(text); lines > 0 {
-		v, err := bestView(beginning{text: text[:min(len(text), headSize)], first: lines, most: viewRows}, separators, doubledQuotes)
-		if err != nil || v.width > 1 && 2*v.odd < len(v.rows) {
+		g, err := bestGrid(beginning{text: text[:min(len(text), headSize)], first: lines, most: maxGridRows}, separators, doubledQuotes)
+		if err != nil || g.width > 1 && 2*g.odd < len(g.rows) {
 			return CSV, nil // examineTable returns the error again
 		}
 	}

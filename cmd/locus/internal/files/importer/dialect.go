@@ -66,8 +66,8 @@ var framedHead = regexp.MustCompile(`(?m)^\+-{2,}(\+-+)*\+\r?$`)
 // rowsWanted returns how many rows of a table are examined, if the line of its first row is known. What is below the records
 // that the user wants may be another table.
 func rowsWanted(o Options) int {
-	if o.Rows == 0 || o.Rows >= viewRows || o.HeaderLine == 0 && len(o.Header) == 0 {
-		return viewRows
+	if o.Rows == 0 || o.Rows >= maxGridRows || o.HeaderLine == 0 && len(o.Header) == 0 {
+		return maxGridRows
 	}
 	if len(o.Header) > 0 {
 		return int(o.Rows)
@@ -102,14 +102,14 @@ func findDialect(head []byte, o Options) (dialect, error) {
 	if o.Quotes == "" && printedRule.Match(head[:min(len(head), 4<<10)]) {
 		o.quotes = literalQuotes
 	}
-	best, err := bestView(b, try, o.quotes)
+	best, err := bestGrid(b, try, o.quotes)
 	if o.enclosed {
-		if other, err2 := bestView(b, try, escapedFields); err2 == nil && other.encloses() {
+		if other, err2 := bestGrid(b, try, escapedFields); err2 == nil && other.encloses() {
 			best, err = other, nil
 		}
 	}
 	if (best.doubt || best.bare) && o.quotes == doubledQuotes {
-		if other, err2 := bestView(b, try, best.escaped()); err2 == nil && !other.doubt && other.odd <= best.odd {
+		if other, err2 := bestGrid(b, try, best.escaped()); err2 == nil && !other.doubt && other.odd <= best.odd {
 			best, err = other, nil
 		}
 	}
@@ -185,26 +185,26 @@ func findDialect(head []byte, o Options) (dialect, error) {
 	return d, nil
 }
 
-// dialect returns the dialect of a view whose header, or first record, is row at.
-func (v *view) dialect(at int) dialect {
-	d := dialect{separator: v.separator, trim: spaced(v.rows[at].cells), quotes: v.quotes}
-	d.remark = v.separatedBy(at)
-	d.findRemarks(v, at)
-	d.findLabels(v.rows[at+1:])
+// dialect returns the dialect of a grid whose header, or first record, is row at.
+func (g *grid) dialect(at int) dialect {
+	d := dialect{separator: g.separator, trim: spaced(g.rows[at].cells), quotes: g.quotes}
+	d.remark = g.separatedBy(at)
+	d.findRemarks(g, at)
+	d.findLabels(g.rows[at+1:])
 	return d
 }
 
 // named returns the dialect of a table whose columns the user names. There may be comments above and between its
 // records.
-func (v *view) named(above int64, columns int) dialect {
+func (g *grid) named(above int64, columns int) dialect {
 	at := 0
-	for at+1 < len(v.rows) && isRemark(v.rows[at].cells[0]) && (columns == 1 || len(v.rows[at].cells) < columns) {
+	for at+1 < len(g.rows) && isRemark(g.rows[at].cells[0]) && (columns == 1 || len(g.rows[at].cells) < columns) {
 		at++
 	}
-	if len(v.rows) == 0 {
-		return dialect{separator: v.separator, above: above}
+	if len(g.rows) == 0 {
+		return dialect{separator: g.separator, above: above}
 	}
-	d := v.dialect(at)
+	d := g.dialect(at)
 	d.above = above
 	return d
 }
@@ -231,22 +231,22 @@ func parseDelimiter(s string) (byte, error) {
 	return s[0], nil
 }
 
-// view is the beginning of a table, split with one candidate separator.
-type view struct {
+// grid is the beginning of a table, split with one candidate separator.
+type grid struct {
 	separator byte
 	quotes    quoting
 	doubt     bool      // see rowScanner.doubt
 	bare      bool      // see rowScanner.bare
 	joined    bool      // see rowScanner.joined
 	endless   bool      // a quote never ends
-	rows      []viewRow // rows with at least one value
+	rows      []gridRow // rows with at least one value
 	width     int       // number of fields that most rows have
 	unnamed   bool      // see dialect.unnamed
 	marked    int64     // line number of a header that begins with a '#' that is no name; 0 if there is none
 	odd       int       // number of rows with another width
 }
 
-type viewRow struct {
+type gridRow struct {
 	line  int64
 	cells []string
 	// filled is the number of fields with a value.
@@ -257,8 +257,8 @@ type viewRow struct {
 	quoted, label bool
 }
 
-// viewRows bounds the number of rows that are examined.
-const viewRows = 500
+// maxGridRows bounds the number of rows that are examined.
+const maxGridRows = 500
 
 // beginning is the part of a text that shows how its table is written.
 type beginning struct {
@@ -268,32 +268,32 @@ type beginning struct {
 	most  int   // number of rows that are examined
 }
 
-func newView(b beginning, separator byte, quotes quoting) (view, error) {
-	v := view{separator: separator, quotes: quotes}
+func newGrid(b beginning, separator byte, quotes quoting) (grid, error) {
+	g := grid{separator: separator, quotes: quotes}
 	head := b.text
 	if len(head) < headSize {
 		head = withoutDOSEnd(head)
 	}
 	s := &rowScanner{separator: separator, quotes: quotes, buf: bytes.Clone(head), end: len(head), eof: true, lines: b.above}
 	if err := s.skip(b.first); err != nil {
-		return v, err
+		return g, err
 	}
-	for len(v.rows) < b.most {
+	for len(g.rows) < b.most {
 		after := s.lines
 		err := s.next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil { // the separator may be wrong, or head may end within a row
-			v.odd++
-			v.doubt = v.doubt || s.doubt > 0 && !quotes.escapesQuotes()
-			v.endless = s.joined > 0 && !v.joined
+			g.odd++
+			g.doubt = g.doubt || s.doubt > 0 && !quotes.escapesQuotes()
+			g.endless = s.joined > 0 && !g.joined
 			break
 		}
-		v.doubt = s.doubt > 0
-		v.bare = s.bare > 0
-		v.joined = s.joined > 0
-		row := viewRow{line: s.line}
+		g.doubt = s.doubt > 0
+		g.bare = s.bare > 0
+		g.joined = s.joined > 0
+		row := gridRow{line: s.line}
 		for i := range s.row {
 			text := string(s.cell(i))
 			if strings.TrimSpace(text) != "" {
@@ -302,89 +302,89 @@ func newView(b beginning, separator byte, quotes quoting) (view, error) {
 			row.cells = append(row.cells, text)
 			row.quoted, row.label = row.quoted || s.row[i].quoted, row.label || i == 0 && s.row[i].quoted
 		}
-		if n := len(v.rows); n > 0 && (row.filled == 0 || s.line > after+1) {
-			v.rows[n-1].gap = true
+		if n := len(g.rows); n > 0 && (row.filled == 0 || s.line > after+1) {
+			g.rows[n-1].gap = true
 		}
 		if row.filled > 0 {
-			v.rows = append(v.rows, row)
+			g.rows = append(g.rows, row)
 		}
 	}
-	if n := len(v.rows); n > 1 && !strings.HasSuffix(string(head), "\n") && len(v.rows[n-1].cells) != len(v.rows[n-2].cells) {
-		v.rows = v.rows[:n-1] // head ends within this row
+	if n := len(g.rows); n > 1 && !strings.HasSuffix(string(head), "\n") && len(g.rows[n-1].cells) != len(g.rows[n-2].cells) {
+		g.rows = g.rows[:n-1] // head ends within this row
 	}
-	v.rows = withoutFooter(v.rows)
-	v.findMarked()
-	v.measure()
-	v.findUnnamed()
-	return v, nil
+	g.rows = withoutFooter(g.rows)
+	g.findMarked()
+	g.measure()
+	g.findUnnamed()
+	return g, nil
 }
 
 // findUnnamed looks for a header that is one field shorter than all records, as R and programs for genomes write it above
 // a column with the names of the rows. With commas, such a field at the end is more often without a name, unless the rows
 // are numbered as R does it.
-func (v *view) findUnnamed() {
-	if v.separator != '\t' && v.separator != ' ' && !v.isNumberedByR() || len(v.rows) < 2 || v.width < 3 || len(v.rows[0].cells) != v.width-1 || v.rows[0].isRemark() {
+func (g *grid) findUnnamed() {
+	if g.separator != '\t' && g.separator != ' ' && !g.isNumberedByR() || len(g.rows) < 2 || g.width < 3 || len(g.rows[0].cells) != g.width-1 || g.rows[0].isRemark() {
 		return
 	}
-	records := v.rows[1:]
-	if slices.ContainsFunc(records, func(r viewRow) bool { return len(r.cells) != v.width || strings.TrimSpace(r.cells[v.width-1]) == "" }) {
+	records := g.rows[1:]
+	if slices.ContainsFunc(records, func(r gridRow) bool { return len(r.cells) != g.width || strings.TrimSpace(r.cells[g.width-1]) == "" }) {
 		return
 	}
-	named := view{rows: slices.Clone(v.rows), width: v.width}
-	named.rows[0].cells = append([]string{""}, v.rows[0].cells...)
+	named := grid{rows: slices.Clone(g.rows), width: g.width}
+	named.rows[0].cells = append([]string{""}, g.rows[0].cells...)
 	if typed, ok := named.names(0); ok && typed > 0 {
-		v.rows, v.unnamed = named.rows, true
-		v.odd--
+		g.rows, g.unnamed = named.rows, true
+		g.odd--
 	}
 }
 
 // isNumberedByR says whether the rows begin with numbers in quotes below a name in quotes. R quotes the names of rows and
 // columns, but no numbers.
-func (v *view) isNumberedByR() bool {
-	return len(v.rows) > 1 && v.rows[0].label && !slices.ContainsFunc(v.rows[1:], func(r viewRow) bool {
+func (g *grid) isNumberedByR() bool {
+	return len(g.rows) > 1 && g.rows[0].label && !slices.ContainsFunc(g.rows[1:], func(r gridRow) bool {
 		return !r.label || r.cells[0] == "" || strings.Trim(r.cells[0], "0123456789") != ""
 	})
 }
 
 // escaped returns what quotes mean if they are escaped by backslashes.
-func (v *view) escaped() quoting {
-	if v.bare {
+func (g *grid) escaped() quoting {
+	if g.bare {
 		return escapedCells
 	}
 	return escapedQuotes
 }
 
 // measure finds the width that most rows have; of two equally frequent widths the larger one. Comments don't count.
-func (v *view) measure() {
+func (g *grid) measure() {
 	count := map[int]int{}
-	for _, r := range v.rows {
+	for _, r := range g.rows {
 		n := len(r.cells)
 		if n == 1 && strings.HasPrefix(r.cells[0], "#") {
 			n = 0
 		}
 		count[n]++
-		if n > 0 && (count[n] > count[v.width] || v.width == 0 || count[n] == count[v.width] && n > v.width) {
-			v.width = n
+		if n > 0 && (count[n] > count[g.width] || g.width == 0 || count[n] == count[g.width] && n > g.width) {
+			g.width = n
 		}
 	}
-	if last := v.lastWidth(); v.width == 1 && last > 1 {
-		v.width = last
+	if last := g.lastWidth(); g.width == 1 && last > 1 {
+		g.width = last
 	}
-	v.odd += len(v.rows) - count[v.width] - count[0]
+	g.odd += len(g.rows) - count[g.width] - count[0]
 }
 
-// bestView tries the separators. The right one splits the header and the rows into the same number of fields.
-func bestView(b beginning, try string, quotes quoting) (view, error) {
-	var best, second view
+// bestGrid tries the separators. The right one splits the header and the rows into the same number of fields.
+func bestGrid(b beginning, try string, quotes quoting) (grid, error) {
+	var best, second grid
 	for i := range len(try) {
-		v, err := newView(b, try[i], quotes)
+		g, err := newGrid(b, try[i], quotes)
 		if err != nil {
-			return v, err
+			return g, err
 		}
-		if i == 0 || v.better(best) {
-			best, second = v, best
-		} else if i == 1 || v.better(second) {
-			second = v
+		if i == 0 || g.better(best) {
+			best, second = g, best
+		} else if i == 1 || g.better(second) {
+			second = g
 		}
 	}
 	if second.width > 1 && !best.better(second) {
@@ -394,18 +394,18 @@ func bestView(b beginning, try string, quotes quoting) (view, error) {
 	return best, nil
 }
 
-// better says whether v looks more like a table than o does.
-func (v view) better(o view) bool {
-	if v.width < 2 || o.width < 2 {
-		return v.width > 1 && o.width < 2
+// better says whether g looks more like a table than o does.
+func (g grid) better(o grid) bool {
+	if g.width < 2 || o.width < 2 {
+		return g.width > 1 && o.width < 2
 	}
-	if a, b := v.odd*(len(o.rows)+1), o.odd*(len(v.rows)+1); a != b {
+	if a, b := g.odd*(len(o.rows)+1), o.odd*(len(g.rows)+1); a != b {
 		return a < b
 	}
-	if v.separator == '\t' || o.separator == '\t' { // fields rarely have tabs, but lists within fields have other separators
-		return v.separator == '\t'
+	if g.separator == '\t' || o.separator == '\t' { // fields rarely have tabs, but lists within fields have other separators
+		return g.separator == '\t'
 	}
-	return v.width > o.width
+	return g.width > o.width
 }
 
 // spaced says whether a space follows each separator of a header.

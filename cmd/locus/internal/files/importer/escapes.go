@@ -36,9 +36,9 @@ func (o *Options) parseEscapes() {
 
 // encloses says whether quotes surround fields in a table with escapes. mysql -B and COPY write tabs and leave quotes in
 // a text as they are, so with tabs most rows must have a field in quotes.
-func (v *view) encloses() bool {
-	quoted := lists.Count(v.rows, func(r viewRow) bool { return r.quoted })
-	return quoted > 0 && v.separator != '\t' || 2*quoted > len(v.rows)
+func (g *grid) encloses() bool {
+	quoted := lists.Count(g.rows, func(r gridRow) bool { return r.quoted })
+	return quoted > 0 && g.separator != '\t' || 2*quoted > len(g.rows)
 }
 
 // escaped reads the cell with escapes at i. It returns the position after the cell and the number of line ends in it.

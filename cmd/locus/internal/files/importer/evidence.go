@@ -27,9 +27,9 @@ func valueKind(cell string) kind {
 // valueAbove returns a cell that is a value and no name, because the values below it are of the same kind. It outweighs a
 // word above numbers, which a record has too: "2024-01-01,closed,17". It returns "" if there is none, or if the row
 // numbers its columns.
-func (v *view) valueAbove(row int) string {
-	cells := v.rows[row].cells
-	if v.isRuled(row) || v.hasUnits(row+1) || v.isNumbered(row) || v.hasSteps(row) && !v.hasSteps(row+1) {
+func (g *grid) valueAbove(row int) string {
+	cells := g.rows[row].cells
+	if g.isRuled(row) || g.hasUnits(row+1) || g.isNumbered(row) || g.hasSteps(row) && !g.hasSteps(row+1) {
 		return ""
 	}
 	first, n := consecutive(cells)
@@ -38,7 +38,7 @@ func (v *view) valueAbove(row int) string {
 		if k == noCell || k == figure && n > 0 && first == 0 { // pandas numbers columns from 0 on
 			continue
 		}
-		if v.isAmongEqual(row, i, k) {
+		if g.isAmongEqual(row, i, k) {
 			return strings.TrimSpace(cell)
 		}
 	}
@@ -47,11 +47,11 @@ func (v *view) valueAbove(row int) string {
 
 // isAmongEqual says whether more than half of the values below a cell are of its kind. A year can name a column of
 // numbers, but not one of at least three years.
-func (v *view) isAmongEqual(row, column int, k kind) bool {
+func (g *grid) isAmongEqual(row, column int, k kind) bool {
 	values := 0
 	same := 0
 	years := 0
-	for _, r := range v.rows[row+1:] {
+	for _, r := range g.rows[row+1:] {
 		if column >= len(r.cells) || kindOf(r.cells[column]) == noCell {
 			continue
 		}
@@ -63,7 +63,7 @@ func (v *view) isAmongEqual(row, column int, k kind) bool {
 			years++
 		}
 	}
-	if isYearText(v.rows[row].cells[column]) {
+	if isYearText(g.rows[row].cells[column]) {
 		return years == values && years > 2
 	}
 	return 2*same > values
@@ -71,13 +71,13 @@ func (v *view) isAmongEqual(row, column int, k kind) bool {
 
 // hasSteps says whether a row has at least three numbers, each larger than the one before it by the same step, as
 // columns are named after wavelengths or depths: "id,400,402,404".
-func (v *view) hasSteps(row int) bool {
-	if row >= len(v.rows) {
+func (g *grid) hasSteps(row int) bool {
+	if row >= len(g.rows) {
 		return false
 	}
 	var last, step float64
 	n := 0
-	for _, cell := range v.rows[row].cells {
+	for _, cell := range g.rows[row].cells {
 		if kindOf(cell) != figure {
 			continue
 		}

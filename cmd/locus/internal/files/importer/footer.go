@@ -152,7 +152,7 @@ func (t *table) isNote(begun, below bool) bool {
 
 // findLabels examines records that are certainly no notes: those above the last blank row or, without one, above the
 // last rows that begin like notes.
-func (d *dialect) findLabels(rows []viewRow) {
+func (d *dialect) findLabels(rows []gridRow) {
 	end := len(rows) - 1
 	for end > 0 && !rows[end-1].gap {
 		end--
@@ -163,16 +163,16 @@ func (d *dialect) findLabels(rows []viewRow) {
 			end--
 		}
 	}
-	d.labels = slices.ContainsFunc(rows[:end], func(r viewRow) bool { return noteText.MatchString(r.cells[0]) })
+	d.labels = slices.ContainsFunc(rows[:end], func(r gridRow) bool { return noteText.MatchString(r.cells[0]) })
 	for _, r := range rows[:max(0, len(rows)-1)] {
 		d.words = max(d.words, len(strings.Fields(r.cells[0])))
 	}
-	d.spaces = d.trim || slices.ContainsFunc(rows[:end], func(r viewRow) bool { return len(r.cells) > 1 && strings.HasPrefix(r.cells[1], " ") })
+	d.spaces = d.trim || slices.ContainsFunc(rows[:end], func(r gridRow) bool { return len(r.cells) > 1 && strings.HasPrefix(r.cells[1], " ") })
 }
 
 // withoutFooter drops the lines below a table, which would hide what the values of a column have in common. Most rows
 // above them must have several fields.
-func withoutFooter(rows []viewRow) []viewRow {
+func withoutFooter(rows []gridRow) []gridRow {
 	end, several := len(rows), 0
 	for end > 0 && len(rows[end-1].cells) == 1 {
 		end--

@@ -126,8 +126,8 @@ func isLog(text []byte) bool {
 	if !marked && (alike == 0 || 2*alike < after) {
 		return false
 	}
-	v, err := bestView(beginning{text: text[:min(len(text), headSize)], most: viewRows}, separators, doubledQuotes)
-	return v.width < 2 && err == nil || marked && leveled.Match(first) && v.odd > 0 // the messages differ in commas
+	g, err := bestGrid(beginning{text: text[:min(len(text), headSize)], most: maxGridRows}, separators, doubledQuotes)
+	return g.width < 2 && err == nil || marked && leveled.Match(first) && g.odd > 0 // the messages differ in commas
 }
 
 // marks counts the punctuation marks in the common beginning of two shapes, except for those that names have too.

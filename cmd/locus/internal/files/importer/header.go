@@ -11,45 +11,45 @@ import (
 
 // header finds the header: the first row, or the one below titles, comments and names of column groups, which fill at
 // most half of the columns. If two rows could be the header, it returns an error that names both.
-func (v *view) header() (int, error) {
-	if v.width < 2 {
-		return v.belowRemarks(), nil
+func (g *grid) header() (int, error) {
+	if g.width < 2 {
+		return g.belowRemarks(), nil
 	}
-	if v.isSeries(0) {
+	if g.isSeries(0) {
 		return 0, nil
 	}
-	if at, err := v.belowDetails(); at > 0 || err != nil {
+	if at, err := g.belowDetails(); at > 0 || err != nil {
 		return at, err
 	}
 	at, first := 0, -1 // first is the header if no better row follows
-	for ; at+1 < len(v.rows); at++ {
-		full := v.rows[at].filled > max(1, v.width/2)
-		if full && !v.rows[at].isRemark() {
+	for ; at+1 < len(g.rows); at++ {
+		full := g.rows[at].filled > max(1, g.width/2)
+		if full && !g.rows[at].isRemark() {
 			break
 		}
 		switch {
-		case full && !strings.Contains(v.rows[at].cells[0], ": "): // otherwise a comment: "# missing: 0; none"
+		case full && !strings.Contains(g.rows[at].cells[0], ": "): // otherwise a comment: "# missing: 0; none"
 			first = at
-		case strings.Trim(strings.Join(v.rows[at].cells, ""), "#-= ") != "":
+		case strings.Trim(strings.Join(g.rows[at].cells, ""), "#-= ") != "":
 			first = -1 // another comment follows, so that row was a comment too
 		}
 	}
-	names, proven := v.rows[at], v.isProven(at)
-	if first < 0 && at > 0 && v.recordIn(at) != "" && !slices.ContainsFunc(v.rows[:at], func(r viewRow) bool { return len(r.cells) > 1 }) {
+	names, proven := g.rows[at], g.isProven(at)
+	if first < 0 && at > 0 && g.recordIn(at) != "" && !slices.ContainsFunc(g.rows[:at], func(r gridRow) bool { return len(r.cells) > 1 }) {
 		return at, nil // checkHeader refuses it
 	}
-	if names.filled <= v.width/2 || !proven && !areNames(names.cells) {
+	if names.filled <= g.width/2 || !proven && !areNames(names.cells) {
 		if first < 0 {
-			first = slices.IndexFunc(v.rows, func(r viewRow) bool { return !v.isTitle(r) })
+			first = slices.IndexFunc(g.rows, func(r gridRow) bool { return !g.isTitle(r) })
 		}
 		return max(0, first), nil
 	}
-	if proven || v.isHeader(at) {
+	if proven || g.isHeader(at) {
 		return at, nil
 	}
-	for i, r := range v.rows[:at] {
-		if !v.isTitle(r) && !strings.HasPrefix(r.cells[0], "#") {
-			return 0, v.eitherHeader(i, at)
+	for i, r := range g.rows[:at] {
+		if !g.isTitle(r) && !strings.HasPrefix(r.cells[0], "#") {
+			return 0, g.eitherHeader(i, at)
 		}
 	}
 	return at, nil
@@ -57,11 +57,11 @@ func (v *view) header() (int, error) {
 
 // belowRemarks returns the first row of a table with one column that is no remark. "# id" can be a remark or the header:
 // it is the header if it has one word, or values of another kind below it.
-func (v *view) belowRemarks() int {
+func (g *grid) belowRemarks() int {
 	at := 0
-	for ; at+1 < len(v.rows); at++ {
-		text := v.rows[at].cells[0]
-		if !isRemark(text) || !isFence([]byte(text)) && (len(strings.Fields(strings.TrimLeft(text, "#"))) == 1 || v.isHeader(at)) {
+	for ; at+1 < len(g.rows); at++ {
+		text := g.rows[at].cells[0]
+		if !isRemark(text) || !isFence([]byte(text)) && (len(strings.Fields(strings.TrimLeft(text, "#"))) == 1 || g.isHeader(at)) {
 			break
 		}
 	}
@@ -70,21 +70,21 @@ func (v *view) belowRemarks() int {
 
 // isProven says whether a row below others is a header because of the values below it. Its names may be years, and may
 // repeat below the names of column groups.
-func (v *view) isProven(at int) bool {
+func (g *grid) isProven(at int) bool {
 	if at == 0 {
 		return false
 	}
-	typed, ok := v.names(at)
+	typed, ok := g.names(at)
 	return ok && typed > 0
 }
 
 // isTitle says whether a row above the header is a title or a comment.
-func (v *view) isTitle(r viewRow) bool {
-	return r.filled == 1 && (r.gap || len(r.cells) == v.width && v.width > 2) || r.isRemark()
+func (g *grid) isTitle(r gridRow) bool {
+	return r.filled == 1 && (r.gap || len(r.cells) == g.width && g.width > 2) || r.isRemark()
 }
 
 // isRemark says whether a row above the table is a comment. A column may also be called "#".
-func (r viewRow) isRemark() bool { return isRemark(r.cells[0]) && (r.cells[0] != "#" || r.filled == 1) }
+func (r gridRow) isRemark() bool { return isRemark(r.cells[0]) && (r.cells[0] != "#" || r.filled == 1) }
 
 // isRemark says whether a row begins like a comment or the mark of a code block. A header can begin with '#' too, but
 // usually without a space after it.
@@ -98,15 +98,15 @@ func isFence(text []byte) bool { return bytes.HasPrefix(text, []byte("```")) }
 
 // checkHeader refuses a table without a header. Otherwise its first record would be lost, because it would be taken for
 // the names of the columns.
-func (v *view) checkHeader(at int) error {
-	value := v.recordIn(at)
-	if value == "" || v.isProven(at) {
+func (g *grid) checkHeader(at int) error {
+	value := g.recordIn(at)
+	if value == "" || g.isProven(at) {
 		return nil
 	}
-	names := exampleHeader(len(v.rows[at].cells))
-	line := v.rows[at].line
+	names := exampleHeader(len(g.rows[at].cells))
+	line := g.rows[at].line
 	skip := ""
-	if slices.ContainsFunc(v.rows[:at], func(r viewRow) bool { return !strings.HasPrefix(r.cells[0], "#") }) {
+	if slices.ContainsFunc(g.rows[:at], func(r gridRow) bool { return !strings.HasPrefix(r.cells[0], "#") }) {
 		skip = fmt.Sprintf("--skip %d ", line-1)
 	}
 	return fmt.Errorf("line %d seems to be a record, not a header (%q is a value): %s--header %s names the columns; --skip %d says that it is the header",
@@ -142,16 +142,16 @@ func areNames(cells []string) bool {
 // isHeader says whether the row is certainly a header: some column has a name there, and only values of another kind
 // below it: numbers below a word or a date, or dates and addresses below a word. A line of dashes or units below the row
 // are a proof too.
-func (v *view) isHeader(at int) bool {
-	if v.isRuled(at) || v.hasUnits(at+1) {
+func (g *grid) isHeader(at int) bool {
+	if g.isRuled(at) || g.hasUnits(at+1) {
 		return true
 	}
-	for i, name := range v.rows[at].cells {
+	for i, name := range g.rows[at].cells {
 		k := kindOf(name)
 		if k != nameLike && k != dated {
 			continue
 		}
-		if all := v.below(at, i); all == figure || all > nameLike && k == nameLike {
+		if all := g.below(at, i); all == figure || all > nameLike && k == nameLike {
 			return true
 		}
 	}
@@ -160,16 +160,16 @@ func (v *view) isHeader(at int) bool {
 
 // hasWordsAlone says whether a table has at least two columns, and nothing but words: then its header can't be told from a
 // record.
-func (v *view) hasWordsAlone(at int) bool {
-	if len(v.rows[at].cells) < 2 || v.isRuled(at) || v.hasUnits(at+1) {
+func (g *grid) hasWordsAlone(at int) bool {
+	if len(g.rows[at].cells) < 2 || g.isRuled(at) || g.hasUnits(at+1) {
 		return false
 	}
-	for _, r := range v.rows[at:] {
+	for _, r := range g.rows[at:] {
 		if slices.ContainsFunc(r.cells, func(c string) bool { k := kindOf(c); return k != nameLike && k != noCell }) {
 			return false
 		}
 	}
-	return len(v.rows) > at+1
+	return len(g.rows) > at+1
 }
 
 // isFigure says whether a text looks like a number or a date: it begins with a digit, possibly after a sign.
@@ -189,11 +189,11 @@ func isRule(text []byte, separator byte) bool {
 }
 
 // isRuled says whether the line below a row is a separator line, as Markdown and SQLite write it below a header.
-func (v *view) isRuled(row int) bool {
-	if row+1 >= len(v.rows) || v.rows[row+1].line != v.rows[row].line+1 {
+func (g *grid) isRuled(row int) bool {
+	if row+1 >= len(g.rows) || g.rows[row+1].line != g.rows[row].line+1 {
 		return false
 	}
-	return !slices.ContainsFunc(v.rows[row+1].cells, func(c string) bool { return !isRule([]byte(strings.TrimSpace(c)), v.separator) })
+	return !slices.ContainsFunc(g.rows[row+1].cells, func(c string) bool { return !isRule([]byte(strings.TrimSpace(c)), g.separator) })
 }
 
 // isFrame says whether a line is part of the frame that MySQL and SQLite print around a table: +----+------+.

@@ -57,9 +57,9 @@ func kindOf(cell string) kind {
 
 // below returns the kind of the cells below a row in one column: their common kind; dated if they are a mix of figures
 // and dated cells; nameLike for any other mix; noCell if there are none.
-func (v *view) below(row, column int) kind {
+func (g *grid) below(row, column int) kind {
 	all := noCell
-	for _, r := range v.rows[row+1:] {
+	for _, r := range g.rows[row+1:] {
 		if column >= len(r.cells) {
 			continue
 		}
@@ -78,21 +78,21 @@ func (v *view) below(row, column int) kind {
 
 // recordIn returns a value that shows that the row is a record although it is where the header should be: a value that
 // looks like those below it, or one that occurs again several times. It returns "" if the row may be a header.
-func (v *view) recordIn(row int) string {
-	if value := v.valueAbove(row); value != "" {
+func (g *grid) recordIn(row int) string {
+	if value := g.valueAbove(row); value != "" {
 		return value
 	}
-	cells := v.rows[row].cells
-	if v.isHeader(row) || v.isNumbered(row) {
+	cells := g.rows[row].cells
+	if g.isHeader(row) || g.isNumbered(row) {
 		return ""
 	}
 	for i, cell := range cells {
-		if k := kindOf(cell); k >= figure && v.isLikeThose(row, i, k) || k == nameLike && v.isCode(row, i) {
+		if k := kindOf(cell); k >= figure && g.isLikeThose(row, i, k) || k == nameLike && g.isCode(row, i) {
 			return strings.TrimSpace(cell)
 		}
 	}
 	for i, cell := range cells {
-		if kindOf(cell) == nameLike && v.times(row, i) > 1 {
+		if kindOf(cell) == nameLike && g.times(row, i) > 1 {
 			return strings.TrimSpace(cell)
 		}
 	}
@@ -101,11 +101,11 @@ func (v *view) recordIn(row int) string {
 
 // isLikeThose says whether a value of kind k looks like at least half of the values below it, or has none below it.
 // Figures and dated cells count as alike, because codes mix them; but a date above numbers is a column name.
-func (v *view) isLikeThose(row, column int, k kind) bool {
+func (g *grid) isLikeThose(row, column int, k kind) bool {
 	values := 0
 	like := 0
 	same := 0
-	for _, r := range v.rows[row+1:] {
+	for _, r := range g.rows[row+1:] {
 		if column >= len(r.cells) {
 			continue
 		}
@@ -129,14 +129,14 @@ func (v *view) isLikeThose(row, column int, k kind) bool {
 
 // isCode says whether a text has digits and letters at the same places as at least half of the texts below it, like p1
 // above p2.
-func (v *view) isCode(row, column int) bool {
-	shape := shapeOf(v.rows[row].cells[column])
+func (g *grid) isCode(row, column int) bool {
+	shape := shapeOf(g.rows[row].cells[column])
 	values := 0
 	same := 0
 	if !strings.Contains(shape, "0") {
 		return false
 	}
-	for _, r := range v.rows[row+1:] {
+	for _, r := range g.rows[row+1:] {
 		if column < len(r.cells) && kindOf(r.cells[column]) != noCell {
 			values++
 			if shapeOf(r.cells[column]) == shape {
@@ -165,9 +165,9 @@ func shapeOf(text string) string {
 }
 
 // times returns how often the text of a cell occurs again below it. Repetitions of the whole row don't count.
-func (v *view) times(row, column int) int {
-	cells, n := v.rows[row].cells, 0
-	for _, r := range v.rows[row+1:] {
+func (g *grid) times(row, column int) int {
+	cells, n := g.rows[row].cells, 0
+	for _, r := range g.rows[row+1:] {
 		if column < len(r.cells) && r.cells[column] == cells[column] && !slices.Equal(r.cells, cells) {
 			n++
 		}
@@ -177,25 +177,25 @@ func (v *view) times(row, column int) int {
 
 // isNumbered says whether the columns are named by years or by numbers from 0 or 1 on, as in "country,2019,2020", and
 // the next row does not look the same.
-func (v *view) isNumbered(row int) bool {
-	if v.isSeries(row) {
+func (g *grid) isNumbered(row int) bool {
+	if g.isSeries(row) {
 		return true
 	}
-	first, n := consecutive(v.rows[row].cells)
-	if n < 2 || row+1 == len(v.rows) {
+	first, n := consecutive(g.rows[row].cells)
+	if n < 2 || row+1 == len(g.rows) {
 		return false
 	}
-	next, again := consecutive(v.rows[row+1].cells)
+	next, again := consecutive(g.rows[row+1].cells)
 	if isYear(first) && isYear(first+n-1) {
 		return again < 2 || !isYear(next)
 	}
-	return again < 2 && (n > 2 && first < 2 || first == 0 && strings.TrimSpace(v.rows[row].cells[0]) == "")
+	return again < 2 && (n > 2 && first < 2 || first == 0 && strings.TrimSpace(g.rows[row].cells[0]) == "")
 }
 
 // isSeries says whether the row is the header that pandas writes above a series without a name: ",0".
-func (v *view) isSeries(row int) bool {
-	cells := v.rows[row].cells
-	return row == 0 && len(v.rows) > 1 && len(cells) == 2 && cells[0] == "" && cells[1] == "0"
+func (g *grid) isSeries(row int) bool {
+	cells := g.rows[row].cells
+	return row == 0 && len(g.rows) > 1 && len(cells) == 2 && cells[0] == "" && cells[1] == "0"
 }
 
 func isYear(n int) bool { return n >= 1500 && n < 2200 }
@@ -243,18 +243,18 @@ var widthCell = regexp.MustCompile(`^[0-9]+[sdn]$`)
 
 // hasUnits says whether a row below the header has the units or types of the columns instead of values: there are units
 // above numbers, and none above texts.
-func (v *view) hasUnits(row int) bool {
-	if v.width < 2 || row+1 >= len(v.rows) {
+func (g *grid) hasUnits(row int) bool {
+	if g.width < 2 || row+1 >= len(g.rows) {
 		return false
 	}
 	units, widths := 0, 0
-	for i, cell := range v.rows[row].cells {
+	for i, cell := range g.rows[row].cells {
 		cell = strings.TrimSpace(cell)
 		if widthCell.MatchString(cell) {
 			widths++
 			continue
 		}
-		switch all := v.below(row, i); {
+		switch all := g.below(row, i); {
 		case all == figure && cell == "-": // a number without a unit
 			units++
 		case kindOf(cell) == noCell:
@@ -264,5 +264,5 @@ func (v *view) hasUnits(row int) bool {
 			return false
 		}
 	}
-	return units > 0 && widths == 0 || widths == v.width
+	return units > 0 && widths == 0 || widths == g.width
 }

@@ -65,13 +65,13 @@ func (s *rowScanner) errJoined() error {
 
 // withLiteralQuotes reads the beginning of a table with tabs whose quotes seem to be text. It returns false if they
 // surround fields after all.
-func withLiteralQuotes(b beginning) (view, bool) {
-	v, err := newView(b, '\t', literalQuotes)
-	if err != nil || v.width < 2 || v.odd > 0 {
-		return v, false
+func withLiteralQuotes(b beginning) (grid, bool) {
+	g, err := newGrid(b, '\t', literalQuotes)
+	if err != nil || g.width < 2 || g.odd > 0 {
+		return g, false
 	}
 	var found surrounding
-	for i, r := range v.rows {
+	for i, r := range g.rows {
 		if i > 0 {
 			found.begin()
 		}
@@ -79,7 +79,7 @@ func withLiteralQuotes(b beginning) (view, bool) {
 			found.add([]byte(c), i == 0)
 		}
 	}
-	return v, !found.proven()
+	return g, !found.proven()
 }
 
 // surrounding collects the signs that quotes surround fields, from a table that was read with its quotes as text: a name

@@ -116,8 +116,8 @@ func readHead(in io.Reader, o *Options) ([]byte, error) {
 }
 
 // findRemarks notes whether there are comments above the header, which is row at.
-func (d *dialect) findRemarks(v *view, at int) {
-	for _, r := range v.rows[:at] {
+func (d *dialect) findRemarks(g *grid, at int) {
+	for _, r := range g.rows[:at] {
 		d.fenced = d.fenced || isFence([]byte(r.cells[0]))
 		if strings.HasPrefix(r.cells[0], "#") {
 			d.hashes = true

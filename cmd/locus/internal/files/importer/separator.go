@@ -24,26 +24,26 @@ func isHive(text []byte) bool {
 const rareSeparators = "^~:"
 
 // separatedBy returns a note if the fields of a table with one column seem to have a separator that is not detected.
-func (v *view) separatedBy(at int) string {
+func (g *grid) separatedBy(at int) string {
 	const as = "and are read as one: "
-	first := v.rows[at].cells
+	first := g.rows[at].cells
 	if len(first) > 1 {
 		return ""
 	}
 	if strings.Contains(first[0], `" "`) {
 		return "the fields seem to be separated by spaces, " + as + "--delimiter ' ' separates them"
 	}
-	if v.hasWords(at) {
+	if g.hasWords(at) {
 		return "the fields may be separated by spaces, " + as + "--delimiter ' ' separates them"
 	}
-	if v.isAligned(at) {
+	if g.isAligned(at) {
 		return "the fields seem to be aligned with spaces, " + as + "--delimiter aligned separates them"
 	}
 	if strings.Contains(strings.TrimSpace(first[0]), "  ") {
 		return "the fields seem to be separated by spaces, " + as + "write them with commas or tabs"
 	}
 	for _, separator := range rareSeparators {
-		if v.hasRare(at, string(separator)) {
+		if g.hasRare(at, string(separator)) {
 			return fmt.Sprintf("the fields may be separated by '%c', %s--delimiter '%[1]c' separates them", separator, as)
 		}
 	}
@@ -51,12 +51,12 @@ func (v *view) separatedBy(at int) string {
 }
 
 // isAligned says whether the rows of a table with one column have columns that are aligned with spaces.
-func (v *view) isAligned(at int) bool {
-	if v.width > 1 || !strings.Contains(v.rows[at].cells[0], "  ") {
+func (g *grid) isAligned(at int) bool {
+	if g.width > 1 || !strings.Contains(g.rows[at].cells[0], "  ") {
 		return false
 	}
 	var lines []string
-	for _, r := range v.rows[at:] {
+	for _, r := range g.rows[at:] {
 		lines = append(lines, r.cells[0])
 		if r.gap {
 			break
@@ -68,25 +68,25 @@ func (v *view) isAligned(at int) bool {
 
 // hasRare says whether each row of a table with one column has the same number of separators, and no space after one, as
 // a sentence has it.
-func (v *view) hasRare(at int, separator string) bool {
-	n := strings.Count(v.rows[at].cells[0], separator)
-	if v.width > 1 || n == 0 || at+1 == len(v.rows) {
+func (g *grid) hasRare(at int, separator string) bool {
+	n := strings.Count(g.rows[at].cells[0], separator)
+	if g.width > 1 || n == 0 || at+1 == len(g.rows) {
 		return false
 	}
-	return !slices.ContainsFunc(v.rows[at:], func(r viewRow) bool {
+	return !slices.ContainsFunc(g.rows[at:], func(r gridRow) bool {
 		return strings.Count(r.cells[0], separator) != n || strings.Contains(r.cells[0], separator+" ")
 	})
 }
 
 // hasWords says whether each row of a table with one column has the same number of words, with numbers in one place. The
 // header may have no name for the first of them, or begin with '#'.
-func (v *view) hasWords(at int) bool {
-	if v.width > 1 || strings.Contains(v.rows[at].cells[0], "  ") {
+func (g *grid) hasWords(at int) bool {
+	if g.width > 1 || strings.Contains(g.rows[at].cells[0], "  ") {
 		return false
 	}
-	words := view{}
-	for _, r := range v.rows[at:] {
-		words.rows = append(words.rows, viewRow{cells: strings.Fields(r.cells[0])})
+	words := grid{}
+	for _, r := range g.rows[at:] {
+		words.rows = append(words.rows, gridRow{cells: strings.Fields(r.cells[0])})
 	}
 	if len(words.rows) < 2 {
 		return false
@@ -106,23 +106,23 @@ func (v *view) hasWords(at int) bool {
 
 // findMarked looks for a header of a table with spaces that begins with '#', as gnuplot and NumPy write it: "# x y" above
 // "1 2". The '#' is no name. The lines above it that begin so are remarks.
-func (v *view) findMarked() {
+func (g *grid) findMarked() {
 	at := -1
-	for at+1 < len(v.rows) && v.rows[at+1].cells[0] == "#" {
+	for at+1 < len(g.rows) && g.rows[at+1].cells[0] == "#" {
 		at++
 	}
-	if v.separator != ' ' || at < 0 || at+1 == len(v.rows) {
+	if g.separator != ' ' || at < 0 || at+1 == len(g.rows) {
 		return
 	}
-	width := len(v.rows[at+1].cells)
-	below := view{rows: v.rows[at+1:]}
-	if len(v.rows[at].cells) != width+1 || !below.isEven(0) {
+	width := len(g.rows[at+1].cells)
+	below := grid{rows: g.rows[at+1:]}
+	if len(g.rows[at].cells) != width+1 || !below.isEven(0) {
 		return
 	}
-	v.marked = v.rows[at].line
-	v.rows[at].cells = v.rows[at].cells[1:]
-	v.rows[at].filled--
-	for i := range v.rows[:at] {
-		v.rows[i].cells, v.rows[i].filled = []string{strings.Join(v.rows[i].cells, " ")}, 1
+	g.marked = g.rows[at].line
+	g.rows[at].cells = g.rows[at].cells[1:]
+	g.rows[at].filled--
+	for i := range g.rows[:at] {
+		g.rows[i].cells, g.rows[i].filled = []string{strings.Join(g.rows[i].cells, " ")}, 1
 	}
 }
