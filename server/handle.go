@@ -10,10 +10,10 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-// Node is one running node. Make it with Start, end it with Stop.
+// Node is one running node. Start creates it, and Stop ends it.
 type Node struct {
 	// NB: No field or method may lead to the type node or to a component. Every package that names Node would compile
-	// the generic types in them again, which takes seconds. Functions hide those types.
+	// the generic types in them again, which takes seconds. Function values hide those types.
 	shutDown func(context.Context) error
 	hasLeft  func() bool
 

@@ -18,8 +18,8 @@ import (
 // Frontiers is an optional interface of a Range, by which the ranges of a trigger learn of each other's progress.
 // A trigger needs it if its table can get partitions (rule Y9).
 type Frontiers interface {
-	// Passed reports a trigger's progress in the range. The saved progress can be older, because a trigger rarely saves it
-	// while no change matches.
+	// Passed reports a trigger's progress in the range. The saved progress can be older, because a trigger rarely saves
+	// it while no change matches.
 	Passed(frontier.Frontier)
 	// Frontier returns a recent timestamp up to which the job has handled the changes of all its keys below end, in any
 	// range. A job must always pass the same end.
@@ -33,6 +33,7 @@ const FrontierAge = 250 * time.Millisecond
 var errReservedBehind = errors.New("the trigger first handles the table's earlier changes in the reserved partition")
 
 // formerPlace returns the prefix of the reserved partition if a trigger follows a table that may have been there.
+// Otherwise it returns nil.
 func formerPlace(job *locuspb.Job, l keys.Layout) []byte {
 	reserved := l.Encode([]byte(appfmt.Reserved))
 	onTable := l.Group.Elements == 1 && strings.Contains(job.Work.Options.Where, "in_table(")
@@ -46,12 +47,13 @@ func formerPlace(job *locuspb.Job, l keys.Layout) []byte {
 //
 // Rule Y9: The changes of a row stay in order when its table gets partitions.
 // The move gives each row another key, often in another range (rule T61). So a range without the reserved partition
-// handles a page only after the trigger's frontier in that partition has passed the page's changes. One page that ends with
-// a write is enough: the table is written in its partitions only after the move, which leaves no row behind. The range
-// with the reserved partition need not wait, because it reads its lowest keys first.
+// handles a page only after the trigger's frontier in that partition has passed the page's changes. The range stops
+// waiting after the first page that ends with a write, because the table is written in its partitions only after the
+// move, which leaves no row behind. The range with the reserved partition need not wait, because it reads its lowest
+// keys first.
 //
-// Without it: a row is put as "new" while the trigger lags. It is moved, and put as "paid". The range of its partition has
-// no backlog, so the trigger gets "paid" first, and its copy ends as "new".
+// Without it: a row is put as "new" while the trigger lags. It is moved, and put as "paid". The range of its partition
+// has no backlog, so the trigger gets "paid" first, and its copy ends as "new".
 //
 // Tests: TestDerived and TestY9OtherTrafficDelaysNoTrigger in internal/suites/tablemodel.
 func (t *trigger) awaitReserved(ctx context.Context, page *locuspb.ChangesResponse) error {
@@ -72,7 +74,7 @@ func (t *trigger) awaitReserved(ctx context.Context, page *locuspb.ChangesRespon
 		t.Pause(FrontierAge, errReservedBehind)
 	}
 
-	// Existing rows and expiries can come from the time of the move.
+	// Only a write proves that the move is over. Existing rows and expiries can date from the time of the move.
 	expiry := last.Deleted && last.Expires != 0
 	if !page.Existing && !expiry {
 		t.reserved = nil

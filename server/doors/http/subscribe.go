@@ -23,17 +23,20 @@ const stateID = "%d-%x"
 // Somebody may be looking at the result, so heartbeats are three times as frequent as those of a watch.
 func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	p := parametersOf(r)
-	target, _, _, err := targetOf(r.Context(), db, p)
-	req, release, wrong := d.subscriptionOf(w, r, p)
+	target, _, _, targetErr := targetOf(r.Context(), db, p)
+	req, release, bodyErr := d.subscriptionOf(w, r, p)
 	defer release()
-	if err := cmp.Or(err, wrong, p.end()); err != nil {
+	if err := cmp.Or(targetErr, bodyErr, p.end()); err != nil {
 		return err
 	}
+
 	return d.stream(r, 0, func(ctx context.Context) (out *events, err error) {
-		err = rawclient.Of(db).Subscribe(ctx, target, req, time.Tick(d.o.Heartbeat/3), func(m *locuspb.SubscribeResponse) bool {
+		heartbeats := time.Tick(d.o.Heartbeat / 3)
+		err = rawclient.Of(db).Subscribe(ctx, target, req, heartbeats, func(m *locuspb.SubscribeResponse) bool {
 			if out == nil {
 				out = beginEvents(w, r)
 			}
+
 			id := fmt.Sprintf(stateID, m.GetTimestamp(), m.GetDigest())
 			switch {
 			case m.GetError() != nil:
@@ -52,21 +55,26 @@ func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) 
 }
 
 // subscriptionOf reads the view, its argument and the state after which to continue. The caller must call release.
-func (d *Door) subscriptionOf(w http.ResponseWriter, r *http.Request, p *parameters) (_ *locuspb.SubscribeRequest, release func(), err error) {
+func (d *Door) subscriptionOf(
+	w http.ResponseWriter, r *http.Request, p *parameters,
+) (_ *locuspb.SubscribeRequest, release func(), err error) {
 	call := &locuspb.CallRequest{Function: r.PathValue("function"), Version: p.version(), Codec: locuspb.Codec_JSON}
 	req := &locuspb.SubscribeRequest{Call: call}
-	p.text("last_event_id") // so that p accepts it
+	p.text("last_event_id") // lastEventID reads this parameter; p would otherwise refuse it as unknown
 	if id := lastEventID(r); id != "" {
 		if _, err := fmt.Sscanf(id, stateID, &req.After, &req.Digest); err != nil {
 			p.fail("the Last-Event-ID must be the id of an event")
 		}
 	}
+
+	// The error is returned at the end. The caller reports it in preference to the failures that p collects.
 	call.Argument, release, err = d.argument(w, r)
 	text, inURL := p.text("argument")
 	if inURL {
 		call.Argument = []byte(text)
 	}
-	if isRaw(r.Header) || !json.Valid(call.Argument) || inURL && r.Method == http.MethodPost {
+	misplaced := inURL && r.Method == http.MethodPost
+	if isRaw(r.Header) || !json.Valid(call.Argument) || misplaced {
 		p.fail("the argument of a subscription must be JSON, in the URL of a GET or the body of a POST")
 	}
 	return req, release, err

@@ -10,7 +10,8 @@ import (
 	"github.com/locuskv/locus/internal/structures/tables"
 )
 
-// view takes the reading steps of a transaction on a snapshot, which later requests can name by its timestamp.
+// view runs the steps of a request, which may only read, on one snapshot. Later requests can name that snapshot by the
+// timestamp in the response.
 func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	ctx := r.Context()
 	steps, keyspaces := viewStepsOf(db, o)
@@ -19,15 +20,21 @@ func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request, o *ob
 	if err := o.end(); err != nil {
 		return err
 	}
+
 	read := d.readsOf(r)
-	results := make([]result, len(steps))
 	defer read.release()
-	run := func(tx *client.ReadTx) (err error) {
-		for i, n := 0, 0; i < len(steps) && err == nil; i += n {
-			n, err = takeReads(tx, fulltx.ReadOnly(tx.Portable()), read, steps[i:], results[i:])
+	results := make([]result, len(steps))
+	run := func(tx *client.ReadTx) error {
+		for done := 0; done < len(steps); {
+			n, err := takeReads(tx, fulltx.ReadOnly(tx.Portable()), read, steps[done:], results[done:])
+			if err != nil {
+				return err
+			}
+			done += n
 		}
-		return err
+		return nil
 	}
+
 	var err error
 	switch {
 	case at != 0:
@@ -35,7 +42,7 @@ func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request, o *ob
 		if snapshot, err = db.Snapshot(ctx, client.AtTimestamp(at)); err == nil {
 			err = snapshot.View(ctx, run)
 		}
-	case final:
+	case final: // no later request will use the timestamp, so it need only be fresh for these keyspaces
 		at, err = rawclient.Of(db).View(ctx, rawclient.ViewOptions{Keyspaces: keyspaces}, run)
 	default:
 		at, err = db.View(ctx, run)
@@ -46,7 +53,7 @@ func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request, o *ob
 	return err
 }
 
-// viewStepsOf takes the steps of a view, and also returns the keyspaces that they may read.
+// viewStepsOf parses the steps of a view, and also returns the keyspaces that they may read.
 func viewStepsOf(db *client.DB, body *object) (steps []step, keyspaces []string) {
 	keyspaceOf := keyspacesOf(db, body)
 	steps = objectsOf(body, "reads", maxSteps, func(o *object) step {
@@ -60,6 +67,7 @@ func viewStepsOf(db *client.DB, body *object) (steps []step, keyspaces []string)
 		}
 		return s
 	})
+
 	slices.Sort(keyspaces)
 	return steps, slices.Compact(keyspaces)
 }

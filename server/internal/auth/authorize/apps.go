@@ -15,12 +15,13 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/functions"
 )
 
-// executeInApp requires what an invocation of an app's function needs on a span of k, which is zero if there are no keys.
+// executeInApp requires the permissions for an invocation of an app's function on a span of the keyspace k. k is zero
+// if the invocation names no keys.
 //
 // Rule U30: A grant on a partition of an app allows only calls that are confined to it.
-// Every other use of a function needs execute on the whole app. That includes tasks, messages and jobs, because the version
-// that they run later may not be confined. Internal functions and inactive versions need admin on the app. What the app's
-// own functions send is not checked.
+// Every other use of a function needs execute on the whole app. That includes tasks, messages and jobs, because the
+// version that they run later may not be confined. Internal functions and inactive versions need admin on the app. What
+// the app's own functions send is not checked.
 //
 // Without it: a tenant names its own partition as the home of a function that can access the rows of all tenants.
 //
@@ -46,14 +47,18 @@ func (s *scope) executeInApp(in invocation, app string, k policy.Keyspace, span 
 		s.granted(in, needs, func(g api.Grant) bool { return policy.Covers(g, k, span) })
 	default:
 		s.granted(in, needs, func(g api.Grant) bool {
-			return len(g.Prefix) == 0 && namepattern.Match(g.Keyspace, app) && (k.Name == "" || policy.Covers(g, k, span))
+			onWholeApp := len(g.Prefix) == 0 && namepattern.Match(g.Keyspace, app)
+			return onWholeApp && (k.Name == "" || policy.Covers(g, k, span))
 		})
 	}
+
 	s.appVersion = active.GetVersion()
 	s.restricted = s.restricted || !s.user.AllowsApp(api.PermissionRead, app)
 }
 
-var errOutdatedCheck = &api.UnavailableError{Reason: "the node did not know the function's active version when it checked the request"}
+var errOutdatedCheck = &api.UnavailableError{
+	Reason: "the node did not know the function's active version when it checked the request",
+}
 
 // checkResolved makes the client repeat a call if a deploy has come between executeInApp and the choice of its version.
 func (s *scope) checkResolved(f functions.Function) {
@@ -62,7 +67,7 @@ func (s *scope) checkResolved(f functions.Function) {
 	}
 }
 
-// administer requires admin on an app or, if that is empty, on the cluster.
+// administer requires the permission admin on an app, or on the cluster if app is empty.
 func (s *scope) administer(app, reason string) {
 	if app == "" {
 		s.adminOnly()
@@ -86,12 +91,12 @@ func checkFetchModule(s *scope, r *locuspb.FetchModuleRequest) {
 	}
 }
 
-// appAt returns the app that has a global key in one of its two keyspaces, or "".
+// appAt returns the app to which a global key belongs, in its keyspace of records or in that of indexes, or else "".
 func (s *scope) appAt(key []byte) string {
 	k, _ := s.keyspace(key)
 	app := strings.TrimSuffix(k.Name, keys.IndexSuffix)
-	first, _ := s.Map.Keyspace(app)
-	layout, _ := s.Map.Layout(ids.KeyspaceID(first.GetId()))
+	records, _ := s.Map.Keyspace(app)
+	layout, _ := s.Map.Layout(ids.KeyspaceID(records.GetId()))
 	own := func(f *locuspb.FunctionInfo) bool { return appOf(f.Name) == app }
 	if layout.Group.Elements != 1 || !slices.ContainsFunc(s.Map.Functions(), own) {
 		return ""

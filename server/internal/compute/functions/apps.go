@@ -35,19 +35,23 @@ func Declaration(r udf.Runnable) *appdef.Function {
 func (f *Manager) CheckKey(name string, key []byte) error {
 	id, _ := keys.KeyspaceOf(key)
 	if app, _, ok := appfmt.Split(name); ok && app != f.Map.NameOf(id) {
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q runs only on the keys of its app, and not in another keyspace", name)}
+		return &api.InvalidArgumentError{
+			Reason: fmt.Sprintf("function %q runs only on the keys of its app, and not in another keyspace", name),
+		}
 	}
 	return nil
 }
 
-// CheckHome is CheckKey for the home of a procedure or a view, which in an app must be the one that its argument names.
-// Otherwise a repeated call would not find its outcome, and a caller could name a partition on which it has no grant.
+// CheckHome is CheckKey for the home of a procedure or a view. In an app, the home must also be the one that the
+// argument names. Otherwise a repeated call would not find its outcome, and a caller could name a partition on which it
+// has no grant.
 func (f *Manager) CheckHome(r udf.Runnable, key, argument []byte) error {
-	d := Declaration(r)
-	if d == nil {
+	declared := Declaration(r)
+	if declared == nil {
 		return nil
 	}
-	home, err := appdef.Home(d.Partition, argument)
+
+	home, err := appdef.Home(declared.Partition, argument)
 	if err == nil && !bytes.Equal(key[keys.Layout{}.HeaderLen():], home) {
 		err = errors.New("its home follows from its argument, and is not this key: call it on its app, without a key")
 	}
@@ -57,7 +61,8 @@ func (f *Manager) CheckHome(r udf.Runnable, key, argument []byte) error {
 	return f.CheckKey(r.Name(), key)
 }
 
-// CheckMessage is CheckKey for a message that is being sent. It also checks a later call.
+// CheckMessage is CheckKey for a message that is being sent. It also checks the fields with which a message
+// asks for a later call.
 func (f *Manager) CheckMessage(m *locuspb.Message) error {
 	if !m.Later && m.DelayMs == 0 && !InApp(m.Function) {
 		return nil
@@ -65,8 +70,8 @@ func (f *Manager) CheckMessage(m *locuspb.Message) error {
 	return cmp.Or(message.CheckLater(m), f.Gate.Refuse(version.Apps), f.CheckKey(m.Function, m.Key))
 }
 
-// Localize lets the stored call of an app's function run the active version in the app that now has its key. That is
-// another app if the key is in a restored copy.
+// Localize redirects the stored call of an app's function to the active version in the app that has the call's key.
+// That differs from the app in the stored name if the key is in a restored copy.
 func (f *Manager) Localize(call *locuspb.CallRequest) {
 	if _, name, ok := appfmt.Split(call.Function); ok {
 		id, _ := keys.KeyspaceOf(call.Key)
@@ -75,40 +80,50 @@ func (f *Manager) Localize(call *locuspb.CallRequest) {
 	}
 }
 
-// checkApp refuses the registry if the version that was just added has changed the home of its function's calls, or if its
-// app has too much. Teams deploy without an administrator, so each app has an eighth of the cluster's limits, and all
-// apps together leave an eighth free.
+// checkApp returns an error if the version that was just added changes the partition of its function's calls, or if it
+// takes its app over a limit. Teams deploy without an administrator, so each app may use an eighth of the cluster's
+// limits, and all apps together must leave an eighth free.
 func (g *registry) checkApp(added *locuspb.FunctionInfo) error {
 	app, _, ok := appfmt.Split(added.Name)
 	if !ok {
 		return nil
 	}
-	for _, i := range g.versions[added.Name] {
-		if i.Partition != added.Partition { // rule B8
-			return &api.InvalidArgumentError{Reason: fmt.Sprintf("the partition of function %q cannot change from %q to %q, "+
-				"because a repeated call could then run twice: give the function a new name", added.Name, i.Partition, added.Partition)}
+
+	for _, other := range g.versions[added.Name] {
+		if other.Partition != added.Partition { // a retry must go to the same home as the first attempt (rule B8)
+			return &api.InvalidArgumentError{Reason: fmt.Sprintf(
+				"the partition of function %q cannot change from %q to %q, "+
+					"because a repeated call could then run twice: give the function a new name",
+				added.Name, other.Partition, added.Partition)}
 		}
 	}
-	return cmp.Or(g.checkShare(appfmt.Name(app, ""), "the app "+app, 1), g.checkShare("", "all apps", 7))
+
+	if err := g.checkShare(appfmt.Name(app, ""), "the app "+app, 1); err != nil {
+		return err
+	}
+	return g.checkShare("", "all apps", 7)
 }
 
-// checkShare limits the apps' functions whose names have a prefix to some eighths of the cluster's limits.
+// checkShare returns an error if the functions of apps whose names have a prefix use more than the given number of
+// eighths of one of the cluster's limits. whose names their owner in the error.
 func (g *registry) checkShare(prefix, whose string, eighths int64) error {
 	var names int64
 	var versions []*locuspb.FunctionInfo
 	for name := range g.heads {
 		if InApp(name) && strings.HasPrefix(name, prefix) {
-			names = names + 1
+			names++
 			versions = slices.AppendSeq(versions, maps.Values(g.versions[name]))
 		}
 	}
+
 	const advice = "locus deploy --prune removes the functions that the code no longer has, and locus fn remove any others"
 	for _, e := range []api.LimitError{
 		{What: "versions of the functions", Limit: maxVersions, Got: int64(len(versions)), Advice: advice},
 		{What: "size of the modules", Limit: maxStoredBytes, Got: moduleBytes(versions), Advice: advice},
 		{What: "names of present and removed functions", Limit: maxNames, Got: names},
 	} {
-		if e.Limit = e.Limit / 8 * eighths; e.Got > e.Limit {
+		e.Limit = e.Limit / 8 * eighths
+		if e.Got > e.Limit {
 			e.What += " of " + whose
 			return &e
 		}

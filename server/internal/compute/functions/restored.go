@@ -33,9 +33,10 @@ func (f *Manager) Deployed(ctx context.Context, id ids.KeyspaceID) (record Deplo
 	return record, nil
 }
 
-// CheckRestored makes a call wait if its app has restored rows, but the function is still that of the replaced app. A
-// restore cannot change both in one step, so it marks the app's record until it has activated the code. Unless wait is
-// set, CheckRestored reads nothing, and ready is false if it has to.
+// CheckRestored returns a retryable error if the rows of a function's app have been restored, but the function is still
+// that of the replaced app. A restore cannot change both in one step, so it marks the app's record until it has
+// activated the code. If wait is false, CheckRestored does no I/O, and reports that the call is not ready whenever it
+// would have to read the record.
 func (f *Manager) CheckRestored(ctx context.Context, fn Function, wait bool) (ready bool, _ error) {
 	app, _, inApp := appfmt.Split(fn.Runnable.Name())
 	if !inApp {
@@ -43,7 +44,7 @@ func (f *Manager) CheckRestored(ctx context.Context, fn Function, wait bool) (re
 	}
 	k, _ := f.Map.Keyspace(app)
 	id := ids.KeyspaceID(k.GetId())
-	if k.GetNamedAt() == 0 { // it has replaced no keyspace
+	if k.GetNamedAt() == 0 { // the keyspace has not replaced another one
 		return true, nil
 	}
 	if known, _ := f.unmarked.Load(app); known == id {
@@ -54,13 +55,15 @@ func (f *Manager) CheckRestored(ctx context.Context, fn Function, wait bool) (re
 	}
 
 	record, err := f.Deployed(ctx, id)
+	if err != nil {
+		return false, err
+	}
 	switch {
-	case err != nil:
 	case !record.Restoring:
-		f.unmarked.Store(app, id) // a keyspace gets the mark only before its name
+		f.unmarked.Store(app, id) // this stays true, because a restore marks a keyspace only before it names it
 	case record.Hash != fn.Hash:
 		const reason = "the app %s is being restored; if that was interrupted, restore or deploy it again"
-		err = &api.UnavailableError{Reason: fmt.Sprintf(reason, app)}
+		return false, &api.UnavailableError{Reason: fmt.Sprintf(reason, app)}
 	}
-	return err == nil, err
+	return true, nil
 }

@@ -18,15 +18,18 @@ import (
 const lastRunWait = 2 * time.Second
 
 // Replace implements jobs.Cluster. It cancels the tasks of a trigger or schedule before the record says that the job is
-// canceled. An unavailable range does not prevent that state, but the job is not forgotten until all ranges are done.
+// canceled. If that fails, as with an unavailable range, the job is canceled all the same. But it cannot be forgotten
+// until its tasks are canceled in all ranges.
 func (c jobCluster) Replace(ctx context.Context, id string, old, next []byte) error {
 	before := new(locuspb.Job)
 	j := new(locuspb.Job)
 	if err := errors.Join(proto.Unmarshal(old, before), proto.Unmarshal(next, j)); err != nil {
 		return err
 	}
+
 	if j.State == locuspb.JobState_JOB_STATE_CANCELED && api.Standing(j.Work) && api.JobFunction(j.Work) != "" {
-		if err := c.host.cancelTasks(ctx, j, before.EndedMs); err != nil && j.Forgotten && api.CodeOf(err) != api.CodeKeyspaceNotFound {
+		err := c.host.cancelTasks(ctx, j, before.EndedMs)
+		if err != nil && j.Forgotten && api.CodeOf(err) != api.CodeKeyspaceNotFound {
 			return err
 		}
 	}
@@ -34,7 +37,7 @@ func (c jobCluster) Replace(ctx context.Context, id string, old, next []byte) er
 }
 
 // cancelTasks deletes the waiting tasks of a job. Dead ones remain, because they run only if a user retries them.
-// So do those that a user has retried since canceledMs, which is 0 until the cancellation is recorded.
+// The tasks that a user has retried since canceledMs remain too. canceledMs is 0 until the cancellation is recorded.
 // REQUIRES: the job takes no further steps (rule R12).
 func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job, canceledMs int64) error {
 	do := func(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) {
@@ -44,11 +47,18 @@ func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job, canceledMs int64
 	}
 	names := append([]string{api.JobName(j)}, j.FormerNames...)
 	began := time.Now()
-	for key, id := j.Work.Span.Start, []byte(nil); len(key) > 0; {
-		page, err := do(&locuspb.TaskRequest{Action: locuspb.TaskRequest_LIST, Span: j.Work.Span, Key: key, Id: id, Limit: 1000})
+
+	key := j.Work.Span.Start // with id, the position of the next page
+	var id []byte
+	for len(key) > 0 {
+		page, err := do(&locuspb.TaskRequest{
+			Action: locuspb.TaskRequest_LIST, Span: j.Work.Span, Key: key, Id: id, Limit: 1000,
+		})
 		if err != nil {
 			return err
 		}
+
+		// A task that has not had its first attempt is given some time for it. Its page is then read again.
 		again := false
 		for _, t := range page.Tasks {
 			retried := canceledMs != 0 && hlc.Timestamp(t.Created).Time().UnixMilli() >= canceledMs
@@ -57,10 +67,14 @@ func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job, canceledMs int64
 			}
 			if t.Attempts == 0 && time.Since(began) < lastRunWait {
 				again = true
-			} else if _, err := do(&locuspb.TaskRequest{Action: locuspb.TaskRequest_CANCEL, Key: t.Key, Id: t.Id}); err != nil {
+				continue
+			}
+			_, err := do(&locuspb.TaskRequest{Action: locuspb.TaskRequest_CANCEL, Key: t.Key, Id: t.Id})
+			if err != nil {
 				return err
 			}
 		}
+
 		if !again {
 			key = page.NextKey
 			id = page.NextId

@@ -17,10 +17,11 @@ import (
 
 // frontiers is what the ranges of a trigger's run know of its progress, besides what is saved.
 type frontiers struct {
-	// passed has the frontier.Frontier of each range that the run works in, by its ID.
+	// passed maps the ID of each range that the run works in to its frontier.Frontier.
 	passed sync.Map
 
 	// The ranges share their requests for the frontier of another range, so the cost does not grow with their number.
+	// mu guards the time and the answer of the last request.
 	mu      machine.Mutex
 	asked   time.Time
 	reached hlc.Timestamp
@@ -29,8 +30,10 @@ type frontiers struct {
 
 var _ events.Frontiers = (*continuousRange)(nil)
 
+// Passed implements events.Frontiers.
 func (s *continuousRange) Passed(f frontier.Frontier) { s.run.frontiers.passed.Store(s.desc.ID, f) }
 
+// Frontier implements events.Frontiers. It repeats its last answer, or its last error, for events.FrontierAge.
 func (s *continuousRange) Frontier(ctx context.Context, end []byte) (hlc.Timestamp, error) {
 	f := &s.run.frontiers
 	f.mu.Lock()
@@ -48,13 +51,14 @@ func (s *continuousRange) Frontier(ctx context.Context, end []byte) (hlc.Timesta
 	return f.reached, f.err
 }
 
-// withPassed raises the saved frontier of a job in a range to where its trigger has got. The changes between the two do
-// not concern the trigger, but can be too many to read again.
+// withPassed raises the saved frontier of a job in a range to the progress that its trigger has reported. The changes
+// between the two do not concern the trigger, but can be too many to read again.
 func (w *jobWorker) withPassed(j *locuspb.Job, id ids.RangeID, saved frontier.Frontier) frontier.Frontier {
 	r := w.runOf(j)
-	if r == nil || saved.Resolved() == 0 { // the end of the existing records is saved at once
+	if r == nil || saved.Resolved() == 0 { // a trigger saves its progress as soon as it ends the existing records
 		return saved
 	}
+
 	found, _ := r.frontiers.passed.Load(id)
 	passed, _ := found.(frontier.Frontier)
 	for _, p := range passed {

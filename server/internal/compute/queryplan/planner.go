@@ -1,7 +1,10 @@
-// Package queryplan narrows a query on a protected table to the records that its condition can select: to a span, by the
-// primary key, or to a list of keys, by an index. The node that coordinates the query does this once it has the timestamp.
-// If either has the order of a query with a limit and without a total, the list has only the first records (order.go).
-// It also gives a query on any table the declared types of its fields (types.go), and finds a table in an app (locate.go).
+// Package queryplan narrows a query on a protected table to the records that its condition can select. The primary key
+// narrows it to a span, and an index to a list of keys. The node that coordinates the query does this once it has the
+// timestamp. If the query has a limit and needs no total, and an index or the primary key has the query's order, the
+// list has only the first records (order.go).
+//
+// The package also gives a query on any table the declared types of its fields (types.go), and finds the span of a
+// table in an app (locate.go).
 //
 // Rule H7: An index only narrows what a query reads.
 // The index is read at the query's timestamp, and the ranges evaluate the whole condition on each selected record. So a
@@ -40,8 +43,8 @@ import (
 	"github.com/locuskv/locus/udf/operators"
 )
 
-// A query scans instead if an index selects more than this, or takes longer to read. Ranges scan several hundred times as
-// many records from their caches as they can look up.
+// A query scans instead of using an index if the index selects more keys than these limits allow, or takes longer to
+// read. In the time of one lookup, a range scans several hundred records from its cache.
 const (
 	maxKeys     = 10_000
 	maxKeyBytes = 1 << 20
@@ -58,18 +61,28 @@ type Planner struct {
 	Client func(ctx context.Context) (db *client.DB, release func(), _ error)
 }
 
-// Selector returns the selector for a query on a span of global keys. It returns nil if there is nothing to select or to
-// explain, as in every keyspace without a table. It does no I/O. joins is as for operators.RequirementsOf. q and top may be nil.
-func (p *Planner) Selector(span keys.Span, q *api.Query, top *operators.Top, explain bool, joins ...string) gateway.Selector {
+// Selector returns the selector for a query on a span of global keys. It returns nil if there is nothing to select or
+// to explain, as in every keyspace without a table. It does no I/O. joins is as for operators.RequirementsOf. q and top
+// may be nil.
+func (p *Planner) Selector(
+	span keys.Span, q *api.Query, top *operators.Top, explain bool, joins ...string,
+) gateway.Selector {
 	id, _ := keys.KeyspaceOf(span.Start)
 	name, layout, _ := p.Map.Named(id)
 	records, _ := p.Map.Keyspace(name)
-	if _, paired := p.Map.Keyspace(name + tables.IndexSuffix); q == nil || !paired || !explain && !records.GetProtected() {
+	_, paired := p.Map.Keyspace(name + tables.IndexSuffix) // the keyspace of a table has a second one for its indexes
+	worthPlanning := explain || records.GetProtected()
+	if q == nil || !paired || !worthPlanning {
 		return nil
 	}
-	s := &source{span: span, layout: layout, top: top, types: q.Types, Requirements: operators.RequirementsOf(q, joins...)}
-	why := ""
-	switch partitioned := layout.Group.Elements > 0; {
+
+	s := &source{
+		span: span, layout: layout, top: top, types: q.Types,
+		Requirements: operators.RequirementsOf(q, joins...),
+	}
+	partitioned := layout.Group.Elements > 0
+	why := "" // the reason why no index is used
+	switch {
 	case !records.GetProtected():
 		why = "the keyspace is not protected"
 	case partitioned && s.Table == "":
@@ -82,11 +95,11 @@ func (p *Planner) Selector(span keys.Span, q *api.Query, top *operators.Top, exp
 	if why != "" && !explain {
 		return nil
 	}
+
 	return func(ctx context.Context, at hlc.Timestamp) *gateway.Selection {
-		var selection *gateway.Selection
 		if why == "" {
-			var err error
-			if selection, err = p.plan(ctx, name, s, at); err == nil {
+			selection, err := p.plan(ctx, name, s, at)
+			if err == nil {
 				selection.Access = name + ": " + selection.Access
 				return selection
 			}
@@ -109,14 +122,18 @@ type source struct {
 	types  map[string]string
 }
 
+// plan selects the records that a query has to read from the table with the given name. After an error, the caller
+// scans the whole span.
 func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Timestamp) (*gateway.Selection, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxReadTime)
 	defer cancel()
+
 	db, release, err := p.Client(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+
 	if s.table, err = tables.Open(name); err != nil {
 		return nil, err
 	}
@@ -133,65 +150,86 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 	if !spec.Protected {
 		return nil, errors.New("the indexes have not been checked; protect the table again")
 	}
+
 	known, err := intervalsOf(spec, s.Requirements)
 	if err != nil {
 		return nil, err
 	}
-	shared, _ := s.layout.Decode(s.span.Prefix()) // nil if that is shorter than the header
+
+	// A span within one partition fixes the first field of the primary key, as an equality in the condition would.
+	shared, _ := s.layout.Decode(s.span.Prefix()) // nil if the prefix is shorter than the header of a global key
 	if partition, _, ok := tuple.Cut(shared, 1); ok && s.table.Partitioned() && !spec.Colocated {
 		known.require(spec.Key[0], only(partition))
 	}
+
+	// The span that the primary key allows is scanned unless one of the paths yields a list of keys.
 	primary := known.path(tables.Index{Fields: spec.Key})
 	selection := s.within(primary)
 	paths, why := s.choose(spec, known, primary)
-	for _, x := range paths[:min(len(paths), 3)] { // their ranking is only a guess
-		found, err := s.lookUp(ctx, x, selection.Span)
-		if err == nil && x.ordered > 0 {
-			return s.listed(found, fmt.Sprintf("%s gives the order, and the query stops after %d records", x, len(found))), nil
-		} else if err == nil {
-			return s.listed(found, fmt.Sprintf("%s selects %d records", x, len(found))), nil
+	for _, candidate := range paths[:min(len(paths), 3)] { // try several, because their ranking is only a guess
+		found, err := s.lookUp(ctx, candidate, selection.Span)
+		if err != nil {
+			why = fmt.Sprintf("%s: %s", candidate, strings.TrimPrefix(err.Error(), "locus: "))
+			continue
 		}
-		why = fmt.Sprintf("%s: %s", x, strings.TrimPrefix(err.Error(), "locus: "))
+		format := "%s selects %d records"
+		if candidate.ordered > 0 {
+			format = "%s gives the order, and the query stops after %d records"
+		}
+		return s.listed(found, fmt.Sprintf(format, candidate, len(found))), nil
 	}
+
 	selection.Access += "; no index is used: " + why
 	return selection, nil
 }
 
-// choose returns the paths that narrow a query more than a span of the primary key does, the best first, or the reason why
-// none does. The narrowest path that has the query's order comes before them.
+// choose returns the paths that narrow a query more than a span of the primary key does, with the best first. The
+// narrowest ordered path, if there is one, comes before all of them. If there are no paths, why has the reason.
 func (s *source) choose(spec tables.Spec, known intervals, primary path) (paths []path, why string) {
+	// Unless the primary key has exactly one match, its matches can be narrower than the span around them.
 	if len(primary.matches) != 1 {
 		paths = []path{primary}
 	}
 	if primary.fixed == len(spec.Key) || len(primary.matches) == 0 {
 		return paths, "the condition gives the whole primary key"
 	}
-	best := s.inOrder(primary, spec.Key)
-	why = "the condition bounds the first field of no index"
-	partition := 0 // its score, if the span has only one, whichever index is used
+
+	// If the query is limited to one partition, every index gets the score of that equality. A local index has it
+	// already, because it begins with the partition's field.
+	partitionScore := 0
 	if s.table.Partitioned() && !spec.Colocated && primary.fixed > 0 && len(known[spec.Key[0].Name]) == 1 {
-		partition = 4
+		partitionScore = 4
 	}
-	for _, x := range spec.Indexes {
-		p := known.path(x)
-		gaps := x.Sparse && slices.ContainsFunc(x.Fields, known.mayBeEmpty)
-		if x.ArrayField() >= p.fixed { // it has no entry for an empty array
+
+	best := s.inOrder(primary, spec.Key) // the best ordered path so far
+	why = "the condition bounds the first field of no index"
+	for _, index := range spec.Indexes {
+		// An index on an array has no entry for an empty array, so it is usable only if the condition fixes an element.
+		p := known.path(index)
+		if index.ArrayField() >= p.fixed {
 			continue
 		}
-		if w := s.inOrder(p, spec.Key); x.State == tables.Ready && !gaps && w.ordered > 0 && cmp.Or(w.score-best.score, w.ordered-best.ordered) > 0 {
-			best = w
+		gaps := index.Sparse && slices.ContainsFunc(index.Fields, known.mayBeEmpty)
+
+		// Ordered paths are compared by their scores, and then by how much of the order they give.
+		candidate := s.inOrder(p, spec.Key)
+		better := candidate.ordered > 0 && cmp.Or(candidate.score-best.score, candidate.ordered-best.ordered) > 0
+		if index.State == tables.Ready && !gaps && better {
+			best = candidate
 		}
-		if !x.Local {
-			p.score += partition
+
+		if !index.Local {
+			p.score += partitionScore
 		}
-		if x.Unique && p.fixed == len(x.Fields) {
+		if index.Unique && p.fixed == len(index.Fields) { // each match has at most one record
 			p.score = math.MaxInt
 		}
 		switch {
-		case x.Local && p.fixed == 0 && len(x.Fields) > 1 && known[x.Fields[1].Name] != nil:
+		case index.Local && p.fixed == 0 && len(index.Fields) > 1 && known[index.Fields[1].Name] != nil:
 			why = fmt.Sprintf("%s is local, and the query is not limited to one partition", p)
-		case p.score <= partition:
-		case x.State != tables.Ready:
+		case p.score <= partitionScore:
+			// The condition does not narrow this index.
+		case index.State != tables.Ready:
 			why = fmt.Sprintf("%s is not ready", p)
 		case gaps:
 			why = fmt.Sprintf("%s is sparse, and may lack records that the condition selects", p)
@@ -202,28 +240,38 @@ func (s *source) choose(spec tables.Spec, known intervals, primary path) (paths 
 		}
 	}
 	slices.SortStableFunc(paths, func(a, b path) int { return b.score - a.score })
-	best.spare = maxOrdered
 	if best.ordered == 0 {
 		return paths, why
-	} else if primary.score > best.score || len(paths) > 0 && paths[0].score > best.score { // there is a good alternative
+	}
+
+	// The ordered path gives up sooner if a narrower path is there to fall back on.
+	best.spare = maxOrdered
+	hasNarrowerPath := len(paths) > 0 && paths[0].score > best.score
+	if primary.score > best.score || hasNarrowerPath {
 		best.spare = int(s.top.Rows)
 	}
 	return slices.Insert(paths, 0, best), why
 }
 
-// within returns the part of the span that the primary key allows.
+// within selects the smallest part of the query's span that covers all matches of p, the path of the primary key.
 func (s *source) within(p path) *gateway.Selection {
 	if p.score == 0 || len(p.matches) == 0 {
 		return &gateway.Selection{Span: s.span, Access: "a scan"}
 	}
+
 	var bounds [][]byte
 	for _, m := range p.matches {
-		for _, b := range [][]byte{m.next.Start, m.next.End} {
-			element, suffix := cutBound(b)
-			bounds = append(bounds, s.layout.Encode(slices.Concat(s.table.Prefix(s.spec, slices.Concat(m.equal, element)), suffix)))
+		for _, bound := range [][]byte{m.next.Start, m.next.End} {
+			element, suffix := cutBound(bound)
+			prefix := s.table.Prefix(s.spec, slices.Concat(m.equal, element))
+			bounds = append(bounds, s.layout.Encode(slices.Concat(prefix, suffix)))
 		}
 	}
-	span := s.span.Intersect(keys.Span{Start: slices.MinFunc(bounds, bytes.Compare), End: slices.MaxFunc(bounds, bytes.Compare)})
+	span := s.span.Intersect(keys.Span{
+		Start: slices.MinFunc(bounds, bytes.Compare),
+		End:   slices.MaxFunc(bounds, bytes.Compare),
+	})
+
 	const access = "a scan of the span that the primary key allows"
 	if span.Empty() {
 		return s.listed(nil, access)
@@ -231,7 +279,8 @@ func (s *source) within(p path) *gateway.Selection {
 	return &gateway.Selection{Span: span, Access: access}
 }
 
-// lookUp reads the matches of a path, several at once, and returns their global keys in a span.
+// lookUp reads the matches of a path, several at once, and returns those of their global keys that lie in span,
+// sorted and without duplicates.
 func (s *source) lookUp(ctx context.Context, p path, span keys.Span) ([][]byte, error) {
 	var count, size atomic.Int64
 	found := make([][][]byte, len(p.matches))
@@ -249,13 +298,20 @@ func (s *source) lookUp(ctx context.Context, p path, span keys.Span) ([][]byte, 
 		}
 		return nil
 	})
-	return slices.CompactFunc(slices.SortedFunc(slices.Values(slices.Concat(found...)), bytes.Compare), bytes.Equal), err
+
+	sorted := slices.SortedFunc(slices.Values(slices.Concat(found...)), bytes.Compare)
+	return slices.CompactFunc(sorted, bytes.Equal), err
 }
 
-// listed returns the selection of some sorted keys. For none it has the first key of the span, because a span is never empty.
+// listed returns the selection of some sorted keys. If there are none, it selects the first key of the query's span,
+// because the span of a selection must not be empty.
 func (s *source) listed(found [][]byte, access string) *gateway.Selection {
 	if len(found) == 0 {
 		found = [][]byte{s.span.Start}
 	}
-	return &gateway.Selection{Span: keys.Span{Start: found[0], End: keys.Next(found[len(found)-1])}, Keys: found, Access: access}
+	return &gateway.Selection{
+		Span:   keys.Span{Start: found[0], End: keys.Next(found[len(found)-1])},
+		Keys:   found,
+		Access: access,
+	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/udf/operators"
 )
 
-// CompileFilter compiles a condition for the records of a keyspace; nil if it is empty. The result takes global keys, and is not
-// safe for concurrent use.
+// CompileFilter compiles a condition for the records of a keyspace. It returns nil if the condition is empty. The
+// result takes global keys, and is not safe for concurrent use.
 func CompileFilter(where string, l keys.Layout) (func(key, value []byte) (bool, error), error) {
 	if where == "" {
 		return nil, nil
@@ -21,7 +21,8 @@ func CompileFilter(where string, l keys.Layout) (func(key, value []byte) (bool, 
 	return func(key, value []byte) (bool, error) { return f.Match(key[l.HeaderLen():], value) }, nil
 }
 
-// owner returns the test for the keys of the request's table. An invalid name has none.
+// owner returns a function that reports whether a key belongs to the request's table. If the name of the table is
+// invalid, no key does.
 func (w *work) owner() func(key []byte) bool {
 	if t, err := tables.Open("keyspace:" + w.req.Table); err == nil {
 		return t.Owns
@@ -35,18 +36,19 @@ func (w *work) mixed() bool {
 	return w.req.Table != "" && !w.owner()(shared)
 }
 
-// ofTable returns the records of a batch that the function may see, which can be none. The result has the size and the end of
-// the whole batch, so that the work advances.
+// ofTable returns the records of a batch that the function may see, which can be none. The result has the size and the
+// end of the whole batch, so that the work advances.
 func (w *work) ofTable(b raftstore.Batch) raftstore.Batch {
 	if !w.mixed() {
 		return b
 	}
+
 	kept := raftstore.Batch{Bytes: b.Bytes, End: keys.Next(w.layout.Encode(lastKey(b.Packed)))}
 	owns := w.owner()
 	for r := packed.NewReader(b.Packed); r.Next(); {
 		if owns(r.Key()) {
 			kept.Packed = append(kept.Packed, r.Record()...)
-			kept.Records = kept.Records + 1
+			kept.Records++
 		}
 	}
 	return kept

@@ -22,18 +22,20 @@ import (
 )
 
 const (
-	// After a run, a group rests for as long as that took, within these bounds.
+	// After a run, a group rests for as long as the run took, within these bounds.
 	leastRest, longestRest = 20 * time.Millisecond, time.Second
-	// A user has maxTurns runs at a time. One stops counting after longestTurn, because it may wait for an unavailable range.
+	// A user has at most maxTurns runs at a time. A run stops counting after longestTurn, because it may be waiting for
+	// an unavailable range.
 	maxTurns, longestTurn = 32, 250 * time.Millisecond
-	runTimeout            = 30 * time.Second
+	// runTimeout is the time after which an unfinished run ends the subscriptions that wait for it.
+	runTimeout = 30 * time.Second
 )
 
 // group has the equal subscriptions of one user. One member at a time runs the view for all, with its own credential.
 //
 // Rule W11: The states of a subscription never go back in time.
-// A run is fresh, and not below the node's clock, which has passed the previous run and each member's last state. Only the
-// members that had joined before it began get its state.
+// A run reads at a fresh timestamp that is not below the node's clock. That clock has passed the previous run and the
+// last state of each member. Only the members that had joined before a run began get its state.
 //
 // Without it: a client writes, subscribes, and gets the result of a shared run that began before its write.
 //
@@ -41,20 +43,22 @@ const (
 type group struct {
 	call *locuspb.CallRequest
 	user *user
-	lead chan struct{} // of capacity 1: a member runs the view
+	lead chan struct{} // a semaphore of capacity 1, held by the member that runs the view
 	wake chan struct{} // of capacity 1: a run is due; its senders hold Service.mu
 
-	// Service.mu guards these.
-	members   members
-	functions uint64 // with created and named, the state of the node's map before the last run
+	// Service.mu guards the remaining fields.
+	members members
+	// functions, created and named are the state of the node's map before the last run, for Service.Review.
+	functions uint64
 	created   ids.KeyspaceID
 	named     hlc.Timestamp
-	failed    bool // the last state is an error; only the member that runs the view writes it
+	failed    bool // the last state is an error; only the member that runs the view writes this field
 }
 
+// state is the outcome of one run: a result, or the failure of the view.
 type state struct {
 	*locuspb.SubscribeResponse
-	bytes int // with the spans that were read
+	bytes int // the size of the response and of the spans that the run has read
 }
 
 // members has the mailbox of each subscriber, and the function that ends it.
@@ -66,14 +70,16 @@ func (m members) end(why error) {
 	}
 }
 
-// lead waits until no other member runs the view, and then runs it whenever that is due. It returns why the member ends.
+// lead waits until no other member runs the view, and then runs it whenever that is due. It returns the reason
+// why the member's subscription ends.
 func (s *Service) lead(ctx context.Context, g *group) error {
 	select {
 	case g.lead <- struct{}{}:
 		defer func() { <-g.lead }()
 	case <-ctx.Done():
 	}
-	w := s.tracker.watch(nil, 0)
+
+	w := s.tracker.watch(nil, 0) // an empty watch, for the first run to replace
 	defer func() { s.tracker.release(w) }()
 	afterFailure := retry.Backoff{First: time.Second, Longest: 10 * time.Minute}
 	for rerun := false; ctx.Err() == nil; rerun = true {
@@ -83,12 +89,16 @@ func (s *Service) lead(ctx context.Context, g *group) error {
 		if err != nil {
 			return err
 		}
+
+		// The new watch begins before the previous one is released, so that their common feeds keep running.
 		previous := w
 		w = s.tracker.watch(read.spans, at)
 		s.tracker.release(previous)
 		_ = retry.Sleep(ctx, min(max(time.Since(began), leastRest), longestRest)) // the loop ends with ctx
+
+		// Without a write, the state is valid until the first of its records expires.
 		valid := read.expires.AddMillis(1).Sub(s.c.Clock.Now())
-		if g.failed { // the cause may pass without a write, as does a limit of time on a busy machine
+		if g.failed { // the cause may go away without a write, such as a time limit on a busy machine
 			valid = min(valid, afterFailure.Next())
 		} else {
 			afterFailure.Reset()
@@ -103,33 +113,50 @@ func (s *Service) lead(ctx context.Context, g *group) error {
 	return ctx.Err()
 }
 
-// run runs the view once, and publishes its state.
+// run runs the view once, and publishes its state. It records in read what the view has read, and returns the
+// timestamp of the state. A failure of the view itself is a state, and not an error of run.
 func (s *Service) run(ctx context.Context, g *group, rerun bool, read *reads) (hlc.Timestamp, error) {
-	ctx, leave, err := g.user.admit(ctx, rerun)
+	ctx, leave, admitErr := g.user.admit(ctx, rerun) // fails only if ctx has ended; checked with the permissions below
 	defer leave()
+
+	// This run answers the present members, and every wake-up so far.
 	s.mu.Lock()
-	members, call := maps.Clone(g.members), proto.CloneOf(g.call)
+	members := maps.Clone(g.members)
+	call := proto.CloneOf(g.call)
 	g.functions = s.c.Map.FunctionsTag()
 	g.created = s.c.Map.LastKeyspaceID()
 	g.named = s.c.Map.LastNamed()
 	mailbox.Clear(g.wake)
 	s.mu.Unlock()
+
 	// A node that is cut off may wait for ever for the module.
-	defer time.AfterFunc(runTimeout, func() { members.end(&api.UnavailableError{Reason: "the view did not finish in time"}) }).Stop()
-	if err := cmp.Or(err, s.c.Checker.View(ctx, call)); err != nil {
+	timeout := time.AfterFunc(runTimeout, func() {
+		members.end(&api.UnavailableError{Reason: "the view did not finish in time"})
+	})
+	defer timeout.Stop()
+
+	checkErr := s.c.Checker.View(ctx, call)
+	if err := cmp.Or(admitErr, checkErr); err != nil {
 		authorize.CallerOf(ctx).Refused("Subscribe", err)
 		return 0, err
 	}
+
+	// The error of the run is examined last, because the view's own failure is a state like any result.
 	s.Runs.Add(1)
 	result, at, err := s.c.Views.Run(ctx, call, s.c.Clock.Now(), read.add)
 	read.spans = widen(read.spans, maxSpans)
+
 	digest := sha256.Sum256(fmt.Appendf(nil, "%v\x00%s", err, result.GetResult()))
-	m := &locuspb.SubscribeResponse{Result: result, Error: api.ToProto(err), Timestamp: uint64(at), Digest: digest[:16]}
-	st := state{m, proto.Size(m)}
+	resp := &locuspb.SubscribeResponse{
+		Result: result, Error: api.ToProto(err), Timestamp: uint64(at), Digest: digest[:16],
+	}
+	st := state{resp, proto.Size(resp)}
 	for _, span := range read.spans {
 		st.bytes += len(span.Start) + len(span.End)
 	}
-	s.c.Clock.Advance(at)
+	s.c.Clock.Advance(at) // so that the next run is not below this one
+
+	// An error without a timestamp says nothing about the data. It ends the subscriptions, as does a denied access.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if at == 0 || errors.Is(err, api.ErrPermission) {
@@ -145,14 +172,16 @@ func (s *Service) run(ctx context.Context, g *group, rerun bool, read *reads) (h
 	return at, nil
 }
 
-// admit waits for a turn, and then until the user's limits allow a run. So those limits slow subscriptions down, and only
-// a few of them ask at a time. The caller must run the view in the returned context, and call leave in any case.
+// admit waits for one of the user's turns, and then until the user's rate limits allow a run. So those limits slow
+// subscriptions down instead of ending them, and only a few subscriptions poll the limits at a time. The caller must
+// run the view in the returned context, and must call leave even after an error.
 func (u *user) admit(ctx context.Context, rerun bool) (_ context.Context, leave func(), err error) {
 	select {
 	case u.turns <- struct{}{}:
 	case <-ctx.Done():
 		return ctx, func() {}, ctx.Err()
 	}
+
 	leave = sync.OnceFunc(func() { <-u.turns })
 	ctx, err = authorize.CallerOf(ctx).AwaitRun(ctx, rerun)
 	time.AfterFunc(longestTurn, leave)

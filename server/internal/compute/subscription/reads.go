@@ -21,11 +21,13 @@ type reads struct {
 	expires hlc.Timestamp // the earliest expiry of a record; hlc.Max: none expires
 }
 
+// add records that the run has read a span. expires is the earliest expiry of its records, or 0 if none expires.
 func (r *reads) add(span keys.Span, expires hlc.Timestamp) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.expires = min(r.expires, cmp.Or(expires, hlc.Max))
-	if r.spans = append(r.spans, span.Clone()); len(r.spans)%(4*maxSpans) == 0 {
+	r.spans = append(r.spans, span.Clone())
+	if len(r.spans)%(4*maxSpans) == 0 { // bounds the memory of a run with many reads
 		r.spans = widen(r.spans, maxSpans)
 	}
 }
@@ -35,18 +37,24 @@ func (r *reads) add(span keys.Span, expires hlc.Timestamp) {
 func widen(spans []keys.Span, limit int) []keys.Span {
 	spans = slices.DeleteFunc(spans, keys.Span.Empty)
 	slices.SortFunc(spans, func(a, b keys.Span) int { return bytes.Compare(a.Start, b.Start) })
+
+	// Each pass joins the spans that overlap, and the neighbors whose keys share a prefix of at least common bytes.
 	for common := math.MaxInt16; len(spans) > 0; common -= 1 + common/8 {
 		joined := spans[:1]
 		for _, s := range spans[1:] {
 			last := &joined[len(joined)-1]
 			prefix := keys.Span{Start: last.Start, End: s.End}.Prefix()
-			if _, same := keys.KeyspaceOf(prefix); !last.Overlaps(s) && (!same || len(prefix) < common) {
+			_, sameKeyspace := keys.KeyspaceOf(prefix)
+			near := sameKeyspace && len(prefix) >= common
+			if !last.Overlaps(s) && !near {
 				joined = append(joined, s)
 			} else if !last.ContainsSpan(s) {
 				last.End = s.End
 			}
 		}
-		if spans = joined; len(spans) <= limit || common == 0 {
+
+		spans = joined
+		if len(spans) <= limit || common == 0 {
 			break
 		}
 	}

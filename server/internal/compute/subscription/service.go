@@ -9,8 +9,8 @@
 // skips states and delays nobody. The spans that a view has read never leave the nodes, because its caller may have the
 // permission execute without read.
 //
-// A node keeps nothing that a reconnect needs: the client sends the timestamp and the digest of its last state. So a node
-// that cannot run a view ends its subscriptions with an error that invites a retry elsewhere.
+// A node keeps nothing that a reconnect needs: the client sends the timestamp and the digest of its last state. So a
+// node that cannot run a view ends its subscriptions with an error that invites a retry elsewhere.
 //
 // Service.mu and tracker.mu are never held together.
 package subscription
@@ -35,7 +35,8 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/view"
 )
 
-// One user may have perUser subscriptions on a node. Each counts once more per unitBytes of its request, result and spans.
+// One user may have perUser subscriptions on a node. A subscription counts as one more for every unitBytes in its
+// request, its result and the spans that it has read.
 const perUser, unitBytes = 4096, 64 << 10
 
 var errLeaving = &api.UnavailableError{Reason: "the node is draining or stopping"}
@@ -66,6 +67,7 @@ type Service struct {
 	}
 }
 
+// user has the subscriptions of one user on this node.
 type user struct {
 	groups map[[sha256.Size]byte]*group // by the digests of their calls
 	turns  chan struct{}                // see user.admit
@@ -74,7 +76,11 @@ type user struct {
 // New returns a service, which the caller must close. It does no I/O.
 func New(c Config) *Service {
 	s := &Service{c: c, tracker: tracker{ranges: c.Map, client: c.Client}}
-	s.pool = share.NewPool(share.Limit{Name: "subscriptions", Max: share.Each(perUser), Cure: "end some with locus activity end; each counts once per 64 KiB"})
+	s.pool = share.NewPool(share.Limit{
+		Name: "subscriptions",
+		Max:  share.Each(perUser),
+		Cure: "end some with locus activity end; each counts once per 64 KiB",
+	})
 	s.mu.users = map[string]*user{}
 	s.tracker.mu.watches = map[spanID]*watch{}
 	s.tracker.mu.feeds = map[string][]*feed{}
@@ -85,65 +91,96 @@ func New(c Config) *Service {
 func (s *Service) Usage() []share.Usage { return []share.Usage{s.pool.Usage()} }
 
 // Serve sends the states of a view to the caller of ctx, and returns why the subscription has ended.
-func (s *Service) Serve(ctx context.Context, req *locuspb.SubscribeRequest, send func(*locuspb.SubscribeResponse) error) error {
-	by := authorize.ClaimantOf(ctx)
-	units := int64(0)
-	defer func() { s.pool.Give(by.Owner, units) }()
-	grow := func(size int) (err error) {
-		if more := int64(1+(req.Call.SizeVT()+len(req.Digest)+size)/unitBytes) - units; more > 0 {
-			if err = s.pool.Take(by, more); err == nil {
+func (s *Service) Serve(
+	ctx context.Context, req *locuspb.SubscribeRequest, send func(*locuspb.SubscribeResponse) error,
+) error {
+	// The subscription takes units of its user's limit for its largest state so far, and returns them when it ends.
+	claimant := authorize.ClaimantOf(ctx)
+	var units int64
+	defer func() { s.pool.Give(claimant.Owner, units) }()
+	grow := func(stateBytes int) (err error) {
+		size := req.Call.SizeVT() + len(req.Digest) + stateBytes
+		if more := int64(1+size/unitBytes) - units; more > 0 {
+			if err = s.pool.Take(claimant, more); err == nil {
 				units += more
 			}
 		}
 		return err
 	}
-	if err := cmp.Or(s.c.Clock.Update(hlc.Timestamp(req.After)), grow(0)); err != nil {
+
+	// The clock must pass the client's last state, so that the next state is not older (rule W11).
+	clockErr := s.c.Clock.Update(hlc.Timestamp(req.After))
+	limitErr := grow(0)
+	if err := cmp.Or(clockErr, limitErr); err != nil {
 		return err
 	}
+
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	newest := make(chan state, 1)
-	if err := s.join(ctx, by.Owner, req.Call, newest, end); err != nil {
+	if err := s.join(ctx, claimant.Owner, req.Call, newest, end); err != nil {
 		return err
 	}
-	for last, first := req.Digest, true; ctx.Err() == nil; first = false {
+
+	lastDigest := req.Digest
+	for first := true; ctx.Err() == nil; first = false {
 		select {
 		case <-ctx.Done():
 		case st := <-newest:
 			err := grow(st.bytes)
-			if err == nil && !bytes.Equal(st.Digest, last) {
-				err = send(st.SubscribeResponse)
-			} else if err == nil && first { // the client waits to hear that it is up to date
-				err = send(&locuspb.SubscribeResponse{Timestamp: st.Timestamp, Digest: st.Digest})
-			}
-			last = st.Digest
 			if err != nil {
 				return err
 			}
+			if !bytes.Equal(st.Digest, lastDigest) {
+				err = send(st.SubscribeResponse)
+			} else if first { // the client waits to hear that it is up to date
+				err = send(&locuspb.SubscribeResponse{Timestamp: st.Timestamp, Digest: st.Digest})
+			}
+			if err != nil {
+				return err
+			}
+			lastDigest = st.Digest
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// join makes a subscriber a member of its group until ctx ends.
-func (s *Service) join(ctx context.Context, owner string, q *locuspb.CallRequest, sub chan state, end context.CancelCauseFunc) error {
-	q = &locuspb.CallRequest{Function: q.GetFunction(), Version: q.GetVersion(), Key: q.GetKey(), Argument: q.GetArgument(), Codec: q.GetCodec()}
-	name := sha256.Sum256([]byte(q.String()))
+// join makes a subscriber a member of its group until ctx ends. The group puts its states into sub, and calls end to
+// end the subscription.
+func (s *Service) join(
+	ctx context.Context, owner string, call *locuspb.CallRequest, sub chan state, end context.CancelCauseFunc,
+) error {
+	// Two subscriptions are equal if their calls agree in these fields.
+	call = &locuspb.CallRequest{
+		Function: call.GetFunction(), Version: call.GetVersion(),
+		Key: call.GetKey(), Argument: call.GetArgument(), Codec: call.GetCodec(),
+	}
+	name := sha256.Sum256([]byte(call.String()))
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.closed || s.drains() {
 		return errLeaving
 	}
-	u := cmp.Or(s.mu.users[owner], &user{groups: map[[sha256.Size]byte]*group{}, turns: make(chan struct{}, maxTurns)})
-	g := cmp.Or(u.groups[name], &group{call: q, user: u, lead: make(chan struct{}, 1), wake: make(chan struct{}, 1), members: members{}})
+
+	u := cmp.Or(s.mu.users[owner], &user{
+		groups: map[[sha256.Size]byte]*group{},
+		turns:  make(chan struct{}, maxTurns),
+	})
+	g := cmp.Or(u.groups[name], &group{
+		call: call, user: u, members: members{},
+		lead: make(chan struct{}, 1), wake: make(chan struct{}, 1),
+	})
 	s.mu.users[owner] = u
 	u.groups[name] = g
 	g.members[sub] = end
-	mailbox.Put(g.wake, struct{}{})
+	mailbox.Put(g.wake, struct{}{}) // a new member gets only the states of runs that begin later
+
 	s.Open.Add(1)
 	s.serving.Go(func() {
 		end(s.lead(ctx, g))
 		s.Open.Add(-1)
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(g.members, sub)
@@ -157,23 +194,30 @@ func (s *Service) join(ctx context.Context, owner string, q *locuspb.CallRequest
 	return nil
 }
 
-// drains reports whether subscriptions should move to another node, and there is one.
+// drains reports whether this node is draining, and another node is there to take its subscriptions.
 func (s *Service) drains() bool {
-	return s.c.Draining() && slices.ContainsFunc(s.c.Map.Nodes(), func(n *locuspb.NodeInfo) bool { return n.State == "up" && !n.Draining })
+	return s.c.Draining() && slices.ContainsFunc(s.c.Map.Nodes(), func(n *locuspb.NodeInfo) bool {
+		return n.State == "up" && !n.Draining
+	})
 }
 
-// Review acts on what no feed shows: a drain, a change of functions, or a new keyspace, which a view that has failed
-// may have missed. The node calls it after each heartbeat.
+// Review acts on the changes that no feed shows. A drain ends all subscriptions, and a change of the functions runs all
+// views again. A new or renamed keyspace runs the views that have failed, because they may not have found it. The node
+// calls Review after each heartbeat.
 func (s *Service) Review() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	drains := s.drains()
 	m := s.c.Map
 	for _, u := range s.mu.users {
 		for _, g := range u.groups {
 			if drains {
 				g.members.end(errLeaving)
-			} else if g.functions != m.FunctionsTag() || g.failed && (g.created != m.LastKeyspaceID() || g.named != m.LastNamed()) {
+				continue
+			}
+			mayRecover := g.failed && (g.created != m.LastKeyspaceID() || g.named != m.LastNamed())
+			if g.functions != m.FunctionsTag() || mayRecover {
 				mailbox.Put(g.wake, struct{}{})
 			}
 		}

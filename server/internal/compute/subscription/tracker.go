@@ -21,12 +21,13 @@ import (
 )
 
 const (
-	// narrowFeeds is how many feeds of a range cover only what one run has read. The next one covers the whole range. So a
-	// few subscriptions do not fetch all writes of a busy range, and many do not need a long poll each.
+	// narrowFeeds is how many feeds of a range cover only what one run has read. The next feed covers the whole range.
+	// So a few subscriptions do not fetch all writes of a busy range, and many do not need a long poll each.
 	narrowFeeds = 4
-	// maxFeedRanges is into how many ranges the span of a feed may split before its watches need new feeds.
+	// maxFeedRanges is the number of ranges into which the span of a feed may split before its watches need new feeds.
 	maxFeedRanges = 4
-	// pollWait is the time of a long poll. pollTimeout bounds how long a silent leaseholder or a stuck lock hides changes.
+	// pollWait is how long a poll waits for a change. pollTimeout bounds how long a silent leaseholder or a stuck lock
+	// can hide changes.
 	pollWait, pollTimeout = 2 * time.Second, 5 * time.Second
 	// pollInterval lets the changes of a busy range collect into pages.
 	pollInterval = 5 * time.Millisecond
@@ -35,11 +36,13 @@ const (
 // tracker tells runs when what they have read has changed.
 //
 // Rule W10: A subscription misses no change of what its last run has read.
-// A watch enters the index and joins its feeds atomically with the matching of pages. If a feed has begun, or has matched a
-// change, above the run's timestamp, the watch reads that interval by itself. Pages end at locks (rule T13), so a
-// transaction that unlocks late is no exception. If changes cannot be read, for whatever reason, the view runs again.
+// A watch enters the index and joins its feeds under the mutex that also covers the matching of pages. If a feed began
+// above the run's timestamp, or has already matched a change above it, the watch reads the missed interval by itself.
+// A page of changes ends at the lock of a transaction (rule T13), so a transaction that unlocks late is not missed
+// either. If changes cannot be read, for whatever reason, the view runs again.
 //
-// Without it: a write commits while the view runs, and the shared feed passes it before the view has said what it reads.
+// Without it: a write commits while the view runs, and the shared feed passes it before the view has said what it
+// reads.
 //
 // Tests: in internal/suites/compute, TestW10AWriteDuringTheRun, TestW10SubscriptionsConverge.
 type tracker struct {
@@ -55,6 +58,7 @@ type tracker struct {
 	}
 }
 
+// spanID identifies one span of a watch in the index.
 type spanID uint64
 
 // watch waits for the first change of what a run has read.
@@ -69,8 +73,8 @@ type watch struct {
 // feed reads the changes of a span for as long as it has watches.
 type feed struct {
 	span    keys.Span
-	place   string        // in tracker.mu.feeds
-	passed  hlc.Timestamp // it will match all changes above this
+	place   string        // its key in tracker.mu.feeds
+	passed  hlc.Timestamp // all changes above this timestamp are still to be matched
 	watches map[*watch]struct{}
 	stop    context.CancelFunc
 }
@@ -80,17 +84,20 @@ func (t *tracker) watch(spans []keys.Span, at hlc.Timestamp) *watch {
 	ctx, fire := context.WithCancel(context.Background())
 	w := &watch{at: at, stale: ctx.Done(), fire: fire}
 	hulls := t.hulls(spans)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, span := range spans {
 		t.mu.lastID++
 		t.mu.index.Set(t.mu.lastID, span)
-		t.mu.watches[t.mu.lastID], w.spans = w, append(w.spans, t.mu.lastID)
+		t.mu.watches[t.mu.lastID] = w
+		w.spans = append(w.spans, t.mu.lastID)
 	}
 	for _, h := range hulls {
 		f := t.feedFor(h, at)
-		f.watches[w], w.feeds = struct{}{}, append(w.feeds, f)
-		if f.passed > at {
+		f.watches[w] = struct{}{}
+		w.feeds = append(w.feeds, f)
+		if f.passed > at { // the feed is ahead of the run, so a temporary one reads the changes in between
 			t.follow(ctx, &feed{span: h.read}, frontier.Frontier{{Span: h.read, Done: at}}, f.passed, fire)
 		}
 	}
@@ -100,7 +107,8 @@ func (t *tracker) watch(spans []keys.Span, at hlc.Timestamp) *watch {
 // hull is the smallest span around what a run has read in one range, and the span of that range.
 type hull struct{ read, whole keys.Span }
 
-// hulls relies on the node's map only for efficiency. A feed follows its span into whatever ranges have it.
+// hulls returns a hull for each range that the spans touch, according to the node's map. An outdated map costs only
+// efficiency, because a feed follows its span into whatever ranges have it.
 func (t *tracker) hulls(spans []keys.Span) (out []hull) {
 	for _, span := range spans {
 		id, _ := keys.KeyspaceOf(span.Start)
@@ -119,7 +127,8 @@ func (t *tracker) hulls(spans []keys.Span) (out []hull) {
 	return out
 }
 
-// feedFor returns a feed that covers a hull. A new one begins above from. REQUIRES: mu.
+// feedFor returns a feed that covers a hull. If there is none, it starts one for the changes above the timestamp from.
+// REQUIRES: mu.
 func (t *tracker) feedFor(h hull, from hlc.Timestamp) *feed {
 	place := string(h.whole.Start)
 	others := t.mu.feeds[place]
@@ -128,6 +137,7 @@ func (t *tracker) feedFor(h hull, from hlc.Timestamp) *feed {
 			return f
 		}
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	f := &feed{span: h.read, place: place, passed: from, watches: map[*watch]struct{}{}, stop: stop}
 	if len(others) >= narrowFeeds {
@@ -142,7 +152,8 @@ func (t *tracker) feedFor(h hull, from hlc.Timestamp) *feed {
 	return f
 }
 
-// follow starts to match the changes after done and up to upTo, which may be hlc.Max. If it cannot, it calls giveUp.
+// follow starts a goroutine that matches the changes after the frontier done and up to upTo, which may be hlc.Max. It
+// calls giveUp if a poll fails, or if the span of the feed has split into too many ranges.
 func (t *tracker) follow(ctx context.Context, f *feed, done frontier.Frontier, upTo hlc.Timestamp, giveUp func()) {
 	t.polling.Go(func() {
 		for range retry.Pace(ctx, pollInterval) {
@@ -153,18 +164,21 @@ func (t *tracker) follow(ctx context.Context, f *feed, done frontier.Frontier, u
 			} else if req.UpTo == 0 {
 				req.UpTo = uint64(upTo)
 			}
+
 			answer := t.poll(ctx, req)
 			page := answer.Response.GetChanges()
 			covered := answer.Covered
 			split := !covered.ContainsSpan(api.SpanFromProto(req.Span))
-			if answer.Err != nil || split && len(t.ranges.Tile(f.span)) > maxFeedRanges {
+			tooManyRanges := split && len(t.ranges.Tile(f.span)) > maxFeedRanges
+			if answer.Err != nil || tooManyRanges {
 				giveUp()
 				return
 			}
-			if split {
+			if split { // another goroutine follows the part of the span that lies beyond this range
 				t.follow(ctx, f, done.Within(keys.Span{Start: covered.End}), upTo, giveUp)
 				done = done.Within(keys.Span{End: covered.End})
 			}
+
 			t.match(f, page.Changes)
 			if done = done.After(page, len(page.Changes)); done.Oldest() >= upTo {
 				return
@@ -180,7 +194,9 @@ func (t *tracker) poll(ctx context.Context, req *locuspb.ChangesRequest) clientc
 	if err != nil {
 		return clientcore.Done{Err: err}
 	}
-	return rawclient.Of(db).Do(ctx, clientcore.Op{Request: &locuspb.Request{Op: &locuspb.Request_Changes{Changes: req}}})
+	return rawclient.Of(db).Do(ctx, clientcore.Op{
+		Request: &locuspb.Request{Op: &locuspb.Request_Changes{Changes: req}},
+	})
 }
 
 // match fires the watches that have read the key of a change before that change.
@@ -202,7 +218,8 @@ func (t *tracker) match(f *feed, changes []*locuspb.Change) {
 	}
 }
 
-// retire fires a watch and takes it out of the index. It keeps its feeds alive for the next run. REQUIRES: mu.
+// retire fires a watch and takes it out of the index. The watch stays in its feeds until it is released, which keeps
+// them alive for the next run. REQUIRES: mu.
 func (t *tracker) retire(w *watch) {
 	for _, id := range w.spans {
 		t.mu.index.Delete(id)
@@ -225,7 +242,7 @@ func (t *tracker) release(w *watch) {
 	}
 }
 
-// end stops a feed, and fires its watches. It may be repeated. REQUIRES: mu.
+// end stops a feed, and fires its watches. It is idempotent. REQUIRES: mu.
 func (t *tracker) end(f *feed) {
 	f.stop()
 	for w := range f.watches {

@@ -1,6 +1,6 @@
-// Package drain moves the leases away from a node. A node drains when somebody has asked for it, until it is restarted or
-// the request is undone, and while it stops. It hands over the leases that it has or wins (handover.go). So does a slow
-// node, because the placement driver would need a round trip over its links for every few leases.
+// Package drain moves the leases away from a node. A node drains while it stops. It also drains on request, until it is
+// restarted or the request is undone. A draining node hands over the leases that it has or wins (handover.go). So does
+// a slow node, because the placement driver would need a round trip over its slow links for every few leases.
 package drain
 
 import (
@@ -33,9 +33,11 @@ const (
 	// HandOverTime bounds how long a stopping node tries to transfer its leases; Docker kills a process after 10 s. The
 	// ranges that are left elect a new leader, which takes longer but needs no help from this node.
 	HandOverTime = 5 * time.Second
-	// handOverPoll is how often a node looks at its ranges while transfers are under way, which take a few milliseconds.
+	// handOverPoll is how often a node looks at its ranges while transfers are under way, which take a few
+	// milliseconds.
 	handOverPoll = 5 * time.Millisecond
-	// drainPoll is how often a draining node looks for leases that it has won, or that another voter can take by now.
+	// drainPoll is how often a draining node looks for leases that it has won, or that another voter has become able
+	// to take.
 	drainPoll = 100 * time.Millisecond
 	// drainRetry is how long a draining node waits before it offers a lease to the same store again.
 	drainRetry = 2 * time.Second
@@ -81,8 +83,8 @@ func New(c Config) *Drainer { return &Drainer{Config: c, wake: make(chan struct{
 // Tests: TestStoppingNodeSaysThatItDrains, TestDrain.
 func (d *Drainer) Draining() bool { return d.asked.Load() || d.stopping.Load() }
 
-// DrainNode makes the node of a store begin or end to drain. It does not wait until the leases have moved; NodeStatus
-// tells how far that is.
+// DrainNode begins or ends the drain of the node of a store. It does not wait until the leases have moved; NodeStatus
+// reports their progress.
 func (d *Drainer) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
 	store := ids.StoreID(req.StoreId)
 	switch {
@@ -93,6 +95,7 @@ func (d *Drainer) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequest) 
 	case heartbeat.Forwarded(ctx):
 		return nil, &api.UnavailableError{Reason: fmt.Sprintf("the node of store %d is at that address", d.Self)}
 	}
+
 	resp, err := d.passDrainOn(ctx, store, req)
 	if err == nil {
 		d.Reporter.Propagate(ctx)
@@ -100,7 +103,7 @@ func (d *Drainer) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequest) 
 	return resp, err
 }
 
-// Set begins or ends a drain. If there is a driver, it usually knows that when Set returns.
+// Set begins or ends a drain. If there is a placement driver, it has usually heard of the change when Set returns.
 func (d *Drainer) Set(ctx context.Context, on bool) {
 	if d.asked.Swap(on) != on {
 		d.Log.Info("draining", "on", on)
@@ -110,29 +113,45 @@ func (d *Drainer) Set(ctx context.Context, on bool) {
 }
 
 // passDrainOn sends a request to the node that it is about.
-func (d *Drainer) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
+func (d *Drainer) passDrainOn(
+	ctx context.Context, store ids.StoreID, req *locuspb.DrainNodeRequest,
+) (*locuspb.DrainNodeResponse, error) {
 	if _, known := d.Map.Node(store); !known {
 		d.Reporter.AwaitReport(ctx, announceWait) // it may have joined a moment ago
 	}
-	switch info, known := d.Map.Node(store); {
-	case !known:
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no store %d, or it has left: see locus node list", store)}
-	case info.State == heartbeat.StateDead || info.State == heartbeat.StateSuspect && time.Duration(info.SinceHeartbeatMs)*time.Millisecond > heartbeat.MaxInterval:
-		// A node that has only just joined, or that a new driver has not heard yet, is suspect too.
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d is unresponsive, and can't be drained: others take over its leases", store)}
+	info, known := d.Map.Node(store)
+	if !known {
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf(
+			"the cluster has no store %d, or it has left: see locus node list", store)}
 	}
+
+	// The state alone is not enough: a node is also suspect if it has just joined, or a new driver has not heard it.
+	silence := time.Duration(info.SinceHeartbeatMs) * time.Millisecond
+	overdue := info.State == heartbeat.StateSuspect && silence > heartbeat.MaxInterval
+	if info.State == heartbeat.StateDead || overdue {
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf(
+			"the node of store %d is unresponsive, and can't be drained: others take over its leases", store)}
+	}
+
 	limited, cancel := context.WithTimeout(ctx, drainCallTime)
 	defer cancel()
-	resp, err := heartbeat.AskStore(limited, d.Finder, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DrainNodeResponse, error) {
-		resp, err := locuspb.NewLocusClient(conn).DrainNode(ctx, req)
-		if status.Code(err) == codes.Unimplemented {
-			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the node of store %d runs an earlier release, which can't be drained: "+
-				"stop it with SIGTERM, and it hands over its leases", store)}
+	resp, err := heartbeat.AskStore(limited, d.Finder, store,
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DrainNodeResponse, error) {
+			resp, err := locuspb.NewLocusClient(conn).DrainNode(ctx, req)
+			if status.Code(err) == codes.Unimplemented {
+				return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf(
+					"the node of store %d runs an earlier release, which can't be drained: "+
+						"stop it with SIGTERM, and it hands over its leases", store)}
+			}
+			return resp, err
+		})
+	if err != nil && ctx.Err() == nil {
+		unreachable := limited.Err() != nil || message.Retryable(err) || api.CodeOf(err) == api.CodeClusterMismatch
+		if unreachable {
+			return nil, &api.UnavailableError{
+				Reason: fmt.Sprintf("the node of store %d does not answer (%v)", store, err),
+			}
 		}
-		return resp, err
-	})
-	if err != nil && ctx.Err() == nil && (limited.Err() != nil || message.Retryable(err) || api.CodeOf(err) == api.CodeClusterMismatch) {
-		return nil, &api.UnavailableError{Reason: fmt.Sprintf("the node of store %d does not answer (%v)", store, err)}
 	}
 	return resp, err
 }
@@ -154,13 +173,14 @@ func (d *Drainer) Run(ctx context.Context) {
 			return
 		case <-d.wake:
 		}
+
 		h := d.newHandOver("the node is draining", drainRetry)
 		if !d.asked.Load() {
 			h.reason = "the node is slow"
 		}
-		for (d.asked.Load() || d.Slow()) && !d.stopping.Load() && ctx.Err() == nil {
-			pause := drainPoll
+		for d.shedsLeases() && ctx.Err() == nil {
 			h.stepPage(time.Now(), d.Store)
+			pause := drainPoll
 			if h.underWay() {
 				pause = handOverPoll
 			}
@@ -168,6 +188,9 @@ func (d *Drainer) Run(ctx context.Context) {
 		}
 	}
 }
+
+// shedsLeases reports whether Run should hand over leases. Once the node stops, HandOverToStop does that instead.
+func (d *Drainer) shedsLeases() bool { return (d.asked.Load() || d.Slow()) && !d.stopping.Load() }
 
 // HandOverToStop transfers the leases of a node that stops, and waits until other nodes lead: if the node ended in the
 // middle of a transfer, the range would need an election. Each lease is offered to each store once, so that nodes which
@@ -177,11 +200,15 @@ func (d *Drainer) HandOverToStop(ctx context.Context, limit time.Duration) error
 	defer cancel()
 	d.stopping.Store(true)
 	if d.hasCompany() {
-		// The answer also says which other nodes drain. The last one may be from before a neighbour's restart.
+		// The answer also says which other nodes drain. The previous answer may predate a neighbour's restart.
 		d.Reporter.AwaitReport(ctx, announceWait)
 	}
+
 	h := d.newHandOver("the node is stopping", limit)
-	for h.stepPage(time.Now(), d.Store) && retry.Sleep(ctx, handOverPoll) == nil {
+	for h.stepPage(time.Now(), d.Store) {
+		if retry.Sleep(ctx, handOverPoll) != nil {
+			break
+		}
 	}
 	return ctx.Err()
 }
@@ -214,7 +241,8 @@ func (d *Drainer) newHandOver(reason string, retry time.Duration) *handOver {
 		note: func(op *locuspb.Operator, desc *topology.Descriptor, refusal error) {
 			d.Reporter.OperatorLog.Add(op, desc, refusal)
 			if refusal != nil { // the log of operators ends with a node that stops
-				d.Log.Info("a lease was not handed over", "range", desc.ID, "to", ids.StoreID(op.GetTransfer().GetStoreId()), "why", refusal)
+				d.Log.Info("a lease was not handed over",
+					"range", desc.ID, "to", ids.StoreID(op.GetTransfer().GetStoreId()), "why", refusal)
 			}
 		},
 		leasePlace: func(span keys.Span) locality.Place {

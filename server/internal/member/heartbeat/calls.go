@@ -19,7 +19,11 @@ const adminTimeout = 2 * time.Minute
 // CallDriver runs a method of the driver here, or forwards the call to the node that runs the driver, and waits while
 // no node does. A forwarded call is not forwarded again: two nodes that each believe the other to run the driver
 // would do so for ever.
-func CallDriver[T any](ctx context.Context, h *DriverHost, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
+func CallDriver[T any](
+	ctx context.Context, h *DriverHost,
+	local func(context.Context, *placement.Driver) (T, error),
+	remote func(context.Context, grpc.ClientConnInterface) (T, error),
+) (T, error) {
 	here := func(ctx context.Context) (T, error) {
 		d, err := h.Driver()
 		if err != nil {
@@ -31,6 +35,7 @@ func CallDriver[T any](ctx context.Context, h *DriverHost, local func(context.Co
 	if Forwarded(ctx) {
 		return here(ctx)
 	}
+
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
@@ -42,10 +47,14 @@ func CallDriver[T any](ctx context.Context, h *DriverHost, local func(context.Co
 }
 
 // CallCurrentDriver is CallDriver for answers that the caller takes for the present state of the cluster. The driver
-// confirms its term before it answers: one that was paused or cut off does not notice that another has replaced it while
-// the system range is quiescent, and would answer from memory, for example that a keyspace still exists. Its writes need
-// no confirmation, because they carry the term as a condition, but a request may turn out to need no write.
-func CallCurrentDriver[T any](ctx context.Context, h *DriverHost, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
+// confirms its term before it answers. While the system range is quiescent, a driver that was paused or cut off does
+// not notice that another has replaced it. It would answer from memory, for example that a keyspace still exists. Its
+// writes need no confirmation, because they carry the term as a condition, but a request may turn out to need no write.
+func CallCurrentDriver[T any](
+	ctx context.Context, h *DriverHost,
+	local func(context.Context, *placement.Driver) (T, error),
+	remote func(context.Context, grpc.ClientConnInterface) (T, error),
+) (T, error) {
 	return CallDriver(ctx, h,
 		func(ctx context.Context, d *placement.Driver) (T, error) {
 			if err := h.ConfirmDriver(ctx, d); err != nil {
@@ -68,7 +77,10 @@ func NoteUnknownOutcome[T any](ctx context.Context, unknown *bool) func(T, error
 }
 
 // AskStore calls the node of another store, which must answer the call itself.
-func AskStore[T any](ctx context.Context, f *Finder, store ids.StoreID, call func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
+func AskStore[T any](
+	ctx context.Context, f *Finder, store ids.StoreID,
+	call func(context.Context, grpc.ClientConnInterface) (T, error),
+) (T, error) {
 	address, err := f.Peers.Address(store)
 	if err != nil {
 		var zero T
@@ -79,6 +91,8 @@ func AskStore[T any](ctx context.Context, f *Finder, store ids.StoreID, call fun
 
 // Await is placement.Await for a method without a result.
 func Await(ctx context.Context, start func(done func(error))) error {
-	_, err := placement.Await(ctx, func(done func(struct{}, error)) { start(func(err error) { done(struct{}{}, err) }) })
+	_, err := placement.Await(ctx, func(done func(struct{}, error)) {
+		start(func(err error) { done(struct{}{}, err) })
+	})
 	return err
 }

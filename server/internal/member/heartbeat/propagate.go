@@ -13,9 +13,9 @@ import (
 // propagationWait bounds the wait for other nodes. It exceeds the silence after which the driver ignores a node.
 const propagationWait = 6 * time.Second
 
-// Propagate follows an administrative request that has succeeded. It waits until every live node has the resulting map,
-// so that the caller's next request sees the change on any node. The change has been made whatever happens here, so a
-// failure is only logged.
+// Propagate is called after an administrative request has succeeded. It waits until every live node has the resulting
+// map, so that the caller's next request sees the change on any node. The change has been made whatever happens here,
+// so a failure is only logged.
 //
 // Rule L24: Administrative changes hold on every live node.
 // An administrative command returns after every node that the placement driver hears from has confirmed a map with the
@@ -28,7 +28,7 @@ const propagationWait = 6 * time.Second
 // Tests: TestAFinishedUpgradeHoldsOnEveryNode, TestAdministrativeChangesHoldOnEveryNode.
 func (r *Reporter) Propagate(ctx context.Context) {
 	if Forwarded(ctx) {
-		return // the node that the client has asked waits
+		return // the node that forwarded the request does the waiting
 	}
 	ctx, cancel := PropagationContext(ctx)
 	defer cancel()
@@ -48,8 +48,8 @@ func PropagationContext(ctx context.Context) (context.Context, context.CancelFun
 
 // AwaitMap waits until every node that the driver hears from has the driver's current map.
 func (r *Reporter) AwaitMap(ctx context.Context) (*locuspb.AwaitMapResponse, error) {
-	// The term is confirmed first: a driver that was replaced has an outdated map, and would not wait for the nodes that
-	// report to its successor.
+	// The term is confirmed first: a driver that was replaced has an outdated map, and would not wait for the nodes
+	// that report to its successor.
 	return CallCurrentDriver(ctx, r.DriverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.AwaitMapResponse, error) {
 			return placement.Await(ctx, func(done func(*locuspb.AwaitMapResponse, error)) {

@@ -1,4 +1,5 @@
-// Package speed measures a node's round trips and the syncs of its Raft log, for the placement driver to find slow nodes.
+// Package speed measures a node's round trips and the syncs of its Raft log, for the placement driver to find slow
+// nodes.
 package speed
 
 import (
@@ -15,7 +16,8 @@ import (
 	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
-// Measurements are reported for so long. The stores of a large cluster probe their peers in turn.
+// A round trip is reported for linkLifetime after it was measured, and a sync for syncLifetime. The former is longer
+// because the stores of a large cluster probe their peers in turn.
 const linkLifetime, syncLifetime = 20 * time.Second, 8 * time.Second
 
 // Meter collects the measurements of a node. The zero value is ready for concurrent use.
@@ -23,14 +25,15 @@ type Meter struct {
 	Fault func() // if set, it is called in each sync; tests make a disk slow with it
 
 	mu       sync.Mutex
-	syncs    [3]time.Duration // the latest
+	syncs    [3]time.Duration // the durations of the latest syncs, the newest first
 	syncedAt time.Time
 	links    map[ids.StoreID]link
 }
 
+// link has the round trips to one peer.
 type link struct {
-	at     time.Time
-	recent time.Duration
+	at     time.Time     // when recent was measured
+	recent time.Duration // the latest round trip
 	usual  time.Duration // the shortest round trip since the peer has been in its place
 	place  locality.Place
 }
@@ -40,7 +43,7 @@ func (m *Meter) RoundTrip(peer ids.StoreID, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l, member := m.links[peer]; member {
-		m.links[peer] = link{time.Now(), took, min(cmp.Or(l.usual, took), took), l.place}
+		m.links[peer] = link{at: time.Now(), recent: took, usual: min(cmp.Or(l.usual, took), took), place: l.place}
 	}
 }
 
@@ -51,6 +54,7 @@ func (m *Meter) Sync(sync func() error) error {
 		m.Fault()
 	}
 	err := sync()
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.syncs = [3]time.Duration{time.Since(began), m.syncs[0], m.syncs[1]}
@@ -58,34 +62,42 @@ func (m *Meter) Sync(sync func() error) error {
 	return err
 }
 
-// Probe syncs a scratch file from time to time while a member is slow, until ctx ends. So disks are compared without writes.
+// Probe syncs a scratch file from time to time while a member is slow, until ctx ends. So the disks can be compared
+// even if clients write nothing.
 func (m *Meter) Probe(ctx context.Context, fs vfs.FS, name string, members func() []*locuspb.NodeInfo) {
 	for range retry.Ticks(ctx, syncLifetime/4) {
 		if slices.ContainsFunc(members(), func(n *locuspb.NodeInfo) bool { return n.Slow != "" && n.State != "dead" }) {
-			_ = m.Sync(func() error { return vfs.WriteFile(fs, name, []byte{0}) }) // the log reports a disk that fails
+			// The error is ignored, because the Raft log reports a disk that fails.
+			_ = m.Sync(func() error { return vfs.WriteFile(fs, name, []byte{0}) })
 		}
 	}
 }
 
-// Report returns the shortest of the latest syncs, and the round trips to the members. Only those are measured from then on.
+// Report returns the shortest of the latest syncs, and the round trips to the members. From then on, RoundTrip ignores
+// all other peers.
 func (m *Meter) Report(members []*locuspb.NodeInfo) *locuspb.NodeSpeed {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := &locuspb.NodeSpeed{}
-	earlier := m.links
 	if time.Since(m.syncedAt) < syncLifetime {
 		out.Sync = &locuspb.Latency{RecentUs: uint64(slices.Min(m.syncs[:]).Microseconds())}
 	}
+
+	earlier := m.links
 	m.links = make(map[ids.StoreID]link, len(members))
 	for _, n := range members {
-		l := earlier[ids.StoreID(n.StoreId)]
-		if place := locality.PlaceOf(n); place != l.place {
+		peer := ids.StoreID(n.StoreId)
+		l := earlier[peer]
+		if place := locality.PlaceOf(n); place != l.place { // measurements from another place do not apply
 			l = link{place: place}
 		}
-		m.links[ids.StoreID(n.StoreId)] = l
+		m.links[peer] = l
 		if time.Since(l.at) < linkLifetime {
-			trip := &locuspb.Latency{StoreId: n.StoreId, RecentUs: uint64(l.recent.Microseconds()), UsualUs: uint64(l.usual.Microseconds())}
-			out.RoundTrips = append(out.RoundTrips, trip)
+			out.RoundTrips = append(out.RoundTrips, &locuspb.Latency{
+				StoreId:  n.StoreId,
+				RecentUs: uint64(l.recent.Microseconds()),
+				UsualUs:  uint64(l.usual.Microseconds()),
+			})
 		}
 	}
 	return out

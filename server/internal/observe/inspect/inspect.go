@@ -1,5 +1,6 @@
-// Package inspect describes the cluster without the placement driver: its routes, the sizes of its ranges, its hot keys and
-// locks and, while there is no driver, its health. The answers come from the node's map, its store and the other nodes.
+// Package inspect describes the cluster without the placement driver: its routes, the sizes of its ranges, its hot keys
+// and locks and, while there is no driver, its health. The answers come from the node's map, its store and the other
+// nodes.
 package inspect
 
 import (
@@ -35,17 +36,20 @@ type Service struct {
 	oldTransactions atomic.Pointer[locuspb.OldTransactions]
 }
 
-// Routes answers from this node's map, which heartbeats keep up to date but for the sizes. If the map has no range for
-// the span, it also requests a newer one.
+// Routes answers from this node's map. Heartbeats keep that map up to date, except for the sizes of ranges. If the map
+// has no range for the span, Routes also requests a newer map.
 func (s *Service) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
 	if err := s.Clock.Update(hlc.Timestamp(req.Clock)); err != nil {
 		return nil, err
 	}
 	s.Reporter.CheckChanges()
+
 	span := api.SpanFromProto(req.Span)
-	if req.Sizes && heartbeat.Forwarded(ctx) { // SizedRoutes of another node asks
+	if req.Sizes && heartbeat.Forwarded(ctx) { // the request comes from SizedRoutes on another node
 		return &locuspb.RoutesResponse{Routes: api.RoutesToProto(s.ledSizes(span))}, nil
 	}
+
+	// Narrow the span to the ranges that the response will list.
 	if req.Last > 0 {
 		span = s.Map.Tail(span, req.Last)
 	}
@@ -57,16 +61,19 @@ func (s *Service) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locu
 			resp.Resume = rest.Start
 		}
 	}
+
 	routes := s.Map.Routes(span, int(req.Limit))
 	if len(routes) == 0 {
 		s.Reporter.Refresh()
 	}
 	if req.Sizes {
 		routes = slices.DeleteFunc(s.SizedRoutes(ctx, span), func(r api.Route) bool {
-			_, lost := s.Map.Lost(r.Descriptor.Span.Start) // it is of no use to people, and can't be checked or moved
+			// A lost range is of no use to people, and can't be checked or moved.
+			_, lost := s.Map.Lost(r.Descriptor.Span.Start)
 			return lost
 		})
 	}
+
 	resp.Routes = api.RoutesToProto(routes)
 	resp.Clock = uint64(s.Clock.Hint())
 	return resp, nil

@@ -29,11 +29,13 @@ type Search struct {
 	pauses retry.Backoff
 }
 
-// Run calls try until it succeeds, and returns its last error. If that is retryable, the deadline or ctx ended the search.
+// Run calls try until it succeeds or fails with an error that is not retryable, and returns the last error. If that
+// error is retryable, the deadline or ctx has ended the search.
 func (s *Search) Run(ctx context.Context, try func() error) error {
 	for {
 		err := try()
-		if pause, again := s.Next(err); !again || retry.Sleep(ctx, pause) != nil {
+		pause, again := s.Next(err)
+		if !again || retry.Sleep(ctx, pause) != nil {
 			return err
 		}
 	}
@@ -41,17 +43,22 @@ func (s *Search) Run(ctx context.Context, try func() error) error {
 
 // Next is one step of Run, for a caller that schedules many searches. It takes the outcome of the current attempt.
 func (s *Search) Next(err error) (pause time.Duration, again bool) {
-	if !message.Retryable(err) || !s.Deadline.IsZero() && !time.Now().Before(s.Deadline) {
+	if !message.Retryable(err) {
 		return 0, false
 	}
+	if !s.Deadline.IsZero() && !time.Now().Before(s.Deadline) {
+		return 0, false
+	}
+
 	first := s.Attempt == 0
 	s.Attempt++
 	if s.Eager && len(clustermap.ErrorRoutes(err)) > 0 {
-		s.Attempt += s.Attempt % 2
+		s.Attempt += s.Attempt % 2 // even attempts go to the leaseholder
 		if first {
 			return 0, true
 		}
 	}
+
 	if s.Refresh != nil {
 		s.Refresh()
 	}
@@ -63,7 +70,8 @@ func (s *Search) Next(err error) (pause time.Duration, again bool) {
 // turn, because the leaseholder may have failed.
 func (s *Search) Target(r api.Route) ids.StoreID {
 	voters := r.Descriptor.Voters()
-	if len(voters) == 0 || r.Leaseholder != 0 && s.Attempt%2 == 0 {
+	askLeaseholder := r.Leaseholder != 0 && s.Attempt%2 == 0
+	if len(voters) == 0 || askLeaseholder {
 		return r.Leaseholder
 	}
 	return voters[s.Attempt/2%len(voters)].Store

@@ -1,5 +1,5 @@
-// Package checks runs the comparison of replicas on a node. Package checker decides what to compare and judges the results.
-// This package connects it to the store and to other nodes, and implements the RPCs.
+// Package checks runs the comparison of replicas on a node. Package checker decides what to compare and judges the
+// results. This package connects it to the store and to other nodes, and implements the RPCs.
 package checks
 
 import (
@@ -30,8 +30,8 @@ import (
 )
 
 const (
-	// digestTimeout bounds a request that reads a range. A large range of small records takes a minute, and it may share
-	// the store's tenth of a core with those of all other nodes.
+	// digestTimeout bounds a request that reads a range. A large range of small records takes a minute. A store
+	// spends a tenth of a core on digests, and the request may share that with the requests of all other nodes.
 	digestTimeout = 30 * time.Minute
 	// verdictTimeout bounds a request that reads nothing, or one page.
 	verdictTimeout = 10 * time.Second
@@ -75,8 +75,13 @@ func New(life context.Context, c Config, o checker.Options) *Host {
 
 // Run checks the ranges that are due until ctx ends, and then waits for the requests under way.
 func (h *Host) Run(ctx context.Context) {
-	for retry.Sleep(ctx, h.Tick(h.Map.Nodes())) == nil {
+	for {
+		pause := h.Tick(h.Map.Nodes())
+		if retry.Sleep(ctx, pause) != nil {
+			break
+		}
 	}
+
 	h.mu.Lock()
 	h.mu.closed = true
 	h.mu.Unlock()
@@ -108,7 +113,9 @@ func checkedRanges(all []raftstore.RangeInfo) []checker.Range {
 }
 
 // ClosedTimestamp implements checker.Host.
-func (h *Host) ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error)) {
+func (h *Host) ClosedTimestamp(
+	id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error),
+) {
 	h.Store.ClosedTimestamp(id, above, done)
 }
 
@@ -132,16 +139,18 @@ func (h *Host) ask(store ids.StoreID, req *locuspb.DigestRangeRequest) (*locuspb
 	}
 	ctx, cancel := context.WithTimeout(h.life, timeout)
 	defer cancel()
+
 	if store == h.self {
 		return h.digest(ctx, req)
 	}
-	return heartbeat.AskStore(ctx, h.Finder, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DigestRangeResponse, error) {
-		resp, err := locuspb.NewNodeClient(conn).DigestRange(ctx, req)
-		if status.Code(err) == codes.Unimplemented {
-			return nil, errChecksUnknown
-		}
-		return resp, err
-	})
+	return heartbeat.AskStore(ctx, h.Finder, store,
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DigestRangeResponse, error) {
+			resp, err := locuspb.NewNodeClient(conn).DigestRange(ctx, req)
+			if status.Code(err) == codes.Unimplemented {
+				return nil, errChecksUnknown
+			}
+			return resp, err
+		})
 }
 
 var errChecksUnknown = errors.New("its node runs an earlier release, which does not compare replicas")
@@ -149,10 +158,11 @@ var errChecksUnknown = errors.New("its node runs an earlier release, which does 
 // digest passes a request to this node's store.
 func (h *Host) digest(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
 	resp, err := placement.Await(ctx, func(done func(*locuspb.DigestRangeResponse, error)) {
-		context.AfterFunc(ctx, h.Store.DigestRange(req, done))
+		cancel := h.Store.DigestRange(req, done)
+		context.AfterFunc(ctx, cancel)
 	})
 	if err == nil && resp.Damaged && req.Kind == locuspb.DigestRangeRequest_VERDICT {
-		h.Reporter.Refresh()
+		h.Reporter.Refresh() // so that the placement driver hears of the damage at once
 	}
 	return resp, err
 }
@@ -171,6 +181,7 @@ func (h *Host) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (
 	if heartbeat.Forwarded(ctx) {
 		return h.checkOnLeaseholder(ctx, req)
 	}
+
 	id := ids.RangeID(req.RangeId)
 	if _, known := h.leaderOf(id); !known {
 		h.Reporter.AwaitReport(ctx, mapWait) // it may have been split off a moment ago
@@ -178,6 +189,7 @@ func (h *Host) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (
 			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no range %d", id)}
 		}
 	}
+
 	search := leaseholder.Search{Deadline: time.Now().Add(leaseholderSearch)}
 	var resp *locuspb.CheckRangeResponse
 	err := search.Run(ctx, func() (err error) {
@@ -205,23 +217,28 @@ func (h *Host) leaderOf(id ids.RangeID) (ids.StoreID, bool) {
 	return route.Leaseholder, known || here
 }
 
-// checkOnLeaseholder runs a check here, or passes the request on once.
-func (h *Host) checkOnLeaseholder(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
+// checkOnLeaseholder runs a check here if this store is the leaseholder. Otherwise it forwards the request to the
+// probable leader, unless the request has been forwarded already.
+func (h *Host) checkOnLeaseholder(
+	ctx context.Context, req *locuspb.CheckRangeRequest,
+) (*locuspb.CheckRangeResponse, error) {
 	id := ids.RangeID(req.RangeId)
 	if info, ok := h.Store.Range(id); ok && info.Leaseholder {
 		return placement.Await(ctx, func(done func(*locuspb.CheckRangeResponse, error)) {
 			h.Check(id, func(resp *locuspb.CheckRangeResponse) { done(resp, nil) })
 		})
 	}
+
 	leader, _ := h.leaderOf(id)
 	if leader == 0 || leader == h.self || heartbeat.Forwarded(ctx) {
 		return nil, &api.UnavailableError{Reason: fmt.Sprintf("store %d knows no leaseholder of range %d", h.self, id)}
 	}
-	return heartbeat.AskStore(ctx, h.Finder, leader, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.CheckRangeResponse, error) {
-		resp, err := locuspb.NewLocusClient(conn).CheckRange(ctx, req)
-		if status.Code(err) == codes.Unimplemented {
-			return nil, errChecksUnknown
-		}
-		return resp, err
-	})
+	return heartbeat.AskStore(ctx, h.Finder, leader,
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.CheckRangeResponse, error) {
+			resp, err := locuspb.NewLocusClient(conn).CheckRange(ctx, req)
+			if status.Code(err) == codes.Unimplemented {
+				return nil, errChecksUnknown
+			}
+			return resp, err
+		})
 }
