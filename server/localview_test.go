@@ -18,7 +18,7 @@ import (
 const clientTimeout = 3 * time.Second
 
 // TestAnswersWithoutADriver: two of three nodes are gone, so there is no placement driver. The last node answers with
-// what it knows, within the time that a client waits. The answer is marked as the node's own view and has its age,
+// what it knows, within the time that a client waits. The answer is marked as a LocalView and has its age,
 // also after the node was restarted alone.
 func TestAnswersWithoutADriver(t *testing.T) {
 	t.Parallel()
@@ -52,7 +52,7 @@ func TestAnswersWithoutADriver(t *testing.T) {
 			}
 		}
 
-		status := client.viewOf(last, 1)
+		status := client.checkLocalAnswers(last, 1)
 		require.Positive(t, status.LocalView.AgeMs)
 		require.EqualValues(t, 2, status.Keyspaces, "flights and the default keyspace")
 
@@ -64,13 +64,13 @@ func TestAnswersWithoutADriver(t *testing.T) {
 		crash(t, last)
 		last = startNode(t, testOptions(t, dir, join))
 		c.set(dir, last)
-		status = client.viewOf(last, 1)
+		status = client.checkLocalAnswers(last, 1)
 		require.Zero(t, status.LocalView.AgeMs, "no driver has answered since the start")
 	})
 }
 
-// viewOf checks the answers of a node without a driver, in a cluster of three of which live are alive.
-func (c *testClient) viewOf(n *node, live int) *locuspb.StatusResponse {
+// checkLocalAnswers checks the answers of a node without a driver, in a cluster of three of which live are alive.
+func (c *testClient) checkLocalAnswers(n *node, live int) *locuspb.StatusResponse {
 	t, store := c.t, uint64(n.ident.StoreID)
 	var status *locuspb.StatusResponse
 	ask := func(f func(context.Context) error) {
@@ -140,6 +140,6 @@ func TestDriverWithoutAMajority(t *testing.T) {
 			status, err := client.locus(driver).Status(t.Context(), &locuspb.StatusRequest{})
 			return err == nil && status.LocalView != nil
 		}, 12*time.Second, 100*time.Millisecond)
-		client.viewOf(driver, 1)
+		client.checkLocalAnswers(driver, 1)
 	})
 }

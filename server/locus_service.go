@@ -405,7 +405,7 @@ func (s *locusService) nodes(ctx context.Context, req *locuspb.ListNodesRequest)
 		forwarding(locuspb.LocusClient.ListNodes, req))
 }
 
-// Status returns the driver's view of the cluster, with the ids and version of the node that was asked.
+// Status returns the driver's summary of the cluster, with the ids and version of the node that was asked.
 func (s *locusService) Status(ctx context.Context, req *locuspb.StatusRequest) (*locuspb.StatusResponse, error) {
 	resp, err := inspect.OrLocal(ctx, &s.n.inspect,
 		func(ctx context.Context) (*locuspb.StatusResponse, error) { return s.status(ctx, req) },

@@ -21,13 +21,13 @@ import (
 func TestJoinsAgreeWithDuckDB(t *testing.T) {
 	t.Parallel()
 	program := testflag.Program(t, "duckdb")
-	dir, views := t.TempDir(), ""
+	dir, setup := t.TempDir(), ""
 	for name, values := range joinData() {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name+".json"), []byte(strings.Join(values, "\n")), 0o600))
-		views += fmt.Sprintf("create view %s as from read_json('%[1]s.json');", name)
+		setup += fmt.Sprintf("create view %s as from read_json('%[1]s.json');", name)
 	}
 	duckDB := func(sql string) []string {
-		cmd := exec.CommandContext(t.Context(), program, "-list", "-noheader", "-separator", " ", "-nullvalue", "<nil>", "-c", views+sql)
+		cmd := exec.CommandContext(t.Context(), program, "-list", "-noheader", "-separator", " ", "-nullvalue", "<nil>", "-c", setup+sql)
 		cmd.Dir = dir
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", out)

@@ -88,7 +88,7 @@ func (n *node) endRequests(ctx context.Context) {
 	n.procedures.Close()
 	n.subscribed.Close()
 	n.viewRunner.Close()
-	n.runner.Close() // its requests' contexts have ended, but views of the engine may still be open
+	n.runner.Close() // its requests' contexts have ended, but snapshots of the engine may still be open
 }
 
 // closeStore takes the last checkpoint and ends the store's workers.

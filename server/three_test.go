@@ -75,7 +75,7 @@ func (c *testCluster) nodes() []*node {
 	return out
 }
 
-// status returns the driver's view, from any node.
+// status returns the driver's summary of the cluster, from any node.
 func (c *testCluster) status(client *testClient) *locuspb.StatusResponse {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

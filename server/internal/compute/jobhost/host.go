@@ -174,7 +174,7 @@ func New(life context.Context, c Config) *Host {
 	return h
 }
 
-// Cluster returns the view of the cluster that coordinators get.
+// Cluster returns the interface through which the coordinators of jobs use the cluster.
 func (h *Host) Cluster() jobs.Cluster { return jobCluster{h.Records, h} }
 
 // Execute carries out an order of a job's coordinator in the ranges that this node leads.

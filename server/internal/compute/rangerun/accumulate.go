@@ -121,7 +121,7 @@ func (w *work) accumulate(log *host.Log, f udf.Runnable) error {
 		}
 	}
 	var err error
-	if a.cells, err = w.view.Cells(w.span, w.layout.HeaderLen(), name); err != nil {
+	if a.cells, err = w.snapshot.Cells(w.span, w.layout.HeaderLen(), name); err != nil {
 		return err
 	}
 	defer a.cells.Close()

@@ -44,15 +44,15 @@ func (w *work) scanFor(consumer any) func(func(raftstore.Batch) bool) error {
 	return func(f func(raftstore.Batch) bool) error {
 		needs, ok := w.needsOf(consumer)
 		if !ok {
-			return w.view.Scan(w.span, w.layout.HeaderLen(), f)
+			return w.snapshot.Scan(w.span, w.layout.HeaderLen(), f)
 		}
-		cells, err := w.view.Cells(w.span, w.layout.HeaderLen(), columnsOnly)
+		cells, err := w.snapshot.Cells(w.span, w.layout.HeaderLen(), columnsOnly)
 		if err != nil {
 			return err
 		}
 		defer cells.Close()
 		if !cells.Remembers() {
-			return w.view.Scan(w.span, w.layout.HeaderLen(), func(b raftstore.Batch) bool {
+			return w.snapshot.Scan(w.span, w.layout.HeaderLen(), func(b raftstore.Batch) bool {
 				b.Decoded = len(needs.Fields) > 0
 				return f(b)
 			})

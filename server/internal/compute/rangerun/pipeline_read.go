@@ -34,7 +34,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Si
 	if err != nil {
 		return nil, err
 	}
-	defer w.view.Close()
+	defer w.snapshot.Close()
 	began := time.Now()
 	defer func() { r.loads.Spend(ids.RangeID(req.RangeId), nil, w.lastingLoad(time.Since(began))) }()
 	if req.Function == "" {
@@ -55,7 +55,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Si
 	return w.resp, functions.WithLog(err, log)
 }
 
-// open opens the view of a request. The caller must close it.
+// open opens the snapshot of a request. The caller must close it.
 func (r *Runner) open(ctx context.Context, req *locuspb.RunRangeRequest) (_ *work, err error) {
 	if err := r.clock.Update(hlc.Timestamp(max(req.Clock, req.Timestamp))); err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (r *Runner) open(ctx context.Context, req *locuspb.RunRangeRequest) (_ *wor
 	limited, cancel := context.WithTimeout(ctx, kvclient.DefaultTimeout)
 	defer cancel()
 	if w.layout, err = r.layout(limited, w.span.Start); err == nil {
-		w.view, err = openView(limited, r.store, req, hlc.Timestamp(req.Timestamp))
+		w.snapshot, err = openSnapshot(limited, r.store, req, hlc.Timestamp(req.Timestamp))
 	}
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		err = &api.UnavailableError{Reason: fmt.Sprintf("timeout reading range %d", req.RangeId)}

@@ -56,7 +56,7 @@ type Runner struct {
 		sync.Mutex
 		closed bool
 	}
-	active sync.WaitGroup // requests under way, which may have a view open
+	active sync.WaitGroup // requests under way, which may have a snapshot open
 }
 
 // begin returns false if the node is stopping. Otherwise the caller must call active.Done.
@@ -69,7 +69,7 @@ func (r *Runner) begin() bool {
 	return !r.mu.closed
 }
 
-// Close refuses new requests and waits for those under way, so that the engine is not closed while a view is open.
+// Close refuses new requests and waits for those under way, so that the engine is not closed while a snapshot is open.
 // REQUIRES: their contexts have ended. A native function that ignores its context is waited for.
 func (r *Runner) Close() {
 	r.mu.Lock()
@@ -132,20 +132,23 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 	ctx, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
 	defer cancel()
 	timeline.From(ctx).Enter(timeline.ReadIndex)
-	view, err := openView(ctx, r.store, req, hlc.Timestamp(req.Timestamp))
+	snapshot, err := openSnapshot(ctx, r.store, req, hlc.Timestamp(req.Timestamp))
 	if err != nil {
 		return nil, err
 	}
-	w := &work{runner: r, view: view, span: span, layout: l, req: req, name: resultName(f, req), maxBytes: req.WorkBytes}
+	w := &work{
+		runner: r, snapshot: snapshot, span: span, layout: l,
+		req: req, name: resultName(f, req), maxBytes: req.WorkBytes,
+	}
 	if w.serial = r.unsuitable.has(w.name) || len(req.Argument) > maxArgument; w.serial {
 		w.name = ""
 	}
-	defer func() { w.view.Close() }()
+	defer func() { w.snapshot.Close() }()
 	if req.Timestamp != 0 {
 		return r.part(ctx, f, w)
 	}
-	// The view was opened after a check that this is the leaseholder, so now is above every write acknowledged before
-	// the run began.
+	// The snapshot was opened after a check that this is the leaseholder, so now is above every write acknowledged
+	// before the run began.
 	now := r.clock.Now()
 	if !r.tooLargeForNewest(w) {
 		w.newest = true
@@ -164,13 +167,13 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 			return nil, &api.RetryError{Reason: "the store has just started and does not know the time"}
 		}
 	}
-	w.view.Close()
+	w.snapshot.Close()
 	timeline.From(ctx).Enter(timeline.ReadIndex)
-	again, err := openView(ctx, r.store, req, now)
+	again, err := openSnapshot(ctx, r.store, req, now)
 	if err != nil {
 		return nil, err
 	}
-	w.view = again
+	w.snapshot = again
 	w.newest = false
 	w.minExpiry = 0
 	w.maxBytes = req.WorkBytes
@@ -190,11 +193,11 @@ func (r *Runner) takeTurn(ctx context.Context, req *locuspb.RunRangeRequest) (le
 	timeline.From(ctx).Enter(timeline.ReadIndex)
 	limited, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
 	defer cancel()
-	view, err := openView(limited, r.store, req, hlc.Timestamp(req.Timestamp))
+	snapshot, err := openSnapshot(limited, r.store, req, hlc.Timestamp(req.Timestamp))
 	if err != nil {
 		return nil, err
 	}
-	view.Close()
+	snapshot.Close()
 	timeline.From(ctx).Enter(timeline.Queue)
 	return r.runs.Enter(ctx, runKey{req.Function, req.Timestamp}, cap(r.Slots))
 }
@@ -230,7 +233,8 @@ func (r *Runner) tooLargeForNewest(w *work) bool {
 // part works until enough was read. Work on the newest data that is discarded counts as used resources, but not as a
 // part.
 func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locuspb.RunRangeResponse, error) {
-	w.resp, w.rememberedBytes = &locuspb.RunRangeResponse{Version: f.Version, Timestamp: uint64(w.view.Timestamp())}, 0
+	w.resp = &locuspb.RunRangeResponse{Version: f.Version, Timestamp: uint64(w.snapshot.Timestamp())}
+	w.rememberedBytes = 0
 	w.warmedBytes, w.helped = 0, 0
 	timeline.From(ctx).Enter(timeline.Function)
 	began, log := time.Now(), &host.Log{Context: ctx}
@@ -268,7 +272,7 @@ func (w *work) lastingLoad(spent time.Duration) time.Duration {
 // work is one request's work on a range.
 type work struct {
 	runner   *Runner
-	view     raftstore.View
+	snapshot raftstore.View
 	span     keys.Span
 	layout   keys.Layout
 	req      *locuspb.RunRangeRequest
@@ -284,12 +288,12 @@ type work struct {
 	helped      time.Duration // the time that other goroutines have worked for the request
 
 	until     time.Time     // the work ends then, even if there is more to read
-	newest    bool          // the view is of the newest data
+	newest    bool          // the snapshot is of the newest data
 	engine    bool          // some records came from the engine, and not from the scan cache
-	minExpiry hlc.Timestamp // a record that expires by then ends the work with errExpired; 0: the view judges expiry
+	minExpiry hlc.Timestamp // a record that expires by then ends the work with errExpired; 0: the snapshot decides
 }
 
-// fold runs the function over a view of a range. resp reports the resources used, even on failure.
+// fold runs the function over a snapshot of a range. resp reports the resources used, even on failure.
 func (w *work) fold(log *host.Log, f udf.Runnable) error {
 	if w.req.PageBytes > 0 {
 		return w.mapPage(log, f)
@@ -395,14 +399,16 @@ func lastKey(batch []byte) (key []byte) {
 	return key
 }
 
-// openView opens the request's range at a timestamp. If the view arrives after ctx has ended, it is closed.
-func openView(ctx context.Context, s Store, req *locuspb.RunRangeRequest, ts hlc.Timestamp) (raftstore.View, error) {
+// openSnapshot opens the request's range at a timestamp. If the snapshot arrives after ctx has ended, it is closed.
+func openSnapshot(
+	ctx context.Context, s Store, req *locuspb.RunRangeRequest, ts hlc.Timestamp,
+) (raftstore.View, error) {
 	type opened struct {
-		view raftstore.View
-		err  error
+		snapshot raftstore.View
+		err      error
 	}
 	ch := make(chan opened, 1)
-	var settled atomic.Bool // by the arrival of the view, or by the end of ctx
+	var settled atomic.Bool // by the arrival of the snapshot, or by the end of ctx
 	s.OpenView(ids.RangeID(req.RangeId), req.BoundsEpoch, api.SpanFromProto(req.Span), ts, func(v raftstore.View, err error) {
 		if settled.CompareAndSwap(false, true) {
 			ch <- opened{v, err}
@@ -412,13 +418,13 @@ func openView(ctx context.Context, s Store, req *locuspb.RunRangeRequest, ts hlc
 	})
 	select {
 	case o := <-ch:
-		return o.view, o.err
+		return o.snapshot, o.err
 	case <-ctx.Done():
 		if settled.CompareAndSwap(false, true) {
 			return nil, ctx.Err()
 		}
 		o := <-ch
-		return o.view, o.err
+		return o.snapshot, o.err
 	}
 }
 

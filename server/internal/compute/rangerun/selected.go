@@ -15,7 +15,7 @@ const selectedBytes = 64 << 10
 func (w *work) scanSelected(f func(raftstore.Batch) bool) error {
 	var b raftstore.Batch
 	for i, key := range w.req.Keys {
-		value, found, err := w.view.Get(key)
+		value, found, err := w.snapshot.Get(key)
 		if err != nil {
 			return err
 		}

@@ -64,8 +64,8 @@ type Local struct {
 	holes  int // parts of the key space that no known range covers
 }
 
-// Local puts the view together. A node that is not alive according to gossip, or that accepts no connection,
-// is at least suspect.
+// Local collects what this node knows of the cluster. A node that is not alive according to gossip, or that accepts no
+// connection, is at least suspect.
 func (s *Service) Local() Local {
 	v := Local{Nodes: s.knownNodes()}
 	by := make(map[ids.StoreID]*locuspb.NodeInfo)
@@ -128,7 +128,7 @@ func (s *Service) knownNodes() []*locuspb.NodeInfo {
 	return out
 }
 
-// Status sums up the view, as the driver sums up its own.
+// Status summarizes what this node knows of the cluster, in the same way as the driver does.
 func (v Local) Status() *locuspb.StatusResponse {
 	s := &locuspb.StatusResponse{Ranges: uint64(len(v.ranges) + v.holes), Unavailable: uint64(v.holes), FaultTolerance: &locuspb.FaultTolerance{}}
 	healthy := make(map[ids.StoreID]bool)

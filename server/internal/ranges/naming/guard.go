@@ -119,7 +119,7 @@ func (g Guard) closing(req *locuspb.Request, key []byte, ts hlc.Timestamp) *locu
 	}
 }
 
-// Store is a store whose views, which range functions and queries read, are checked by a Guard.
+// Store is a store whose snapshots, which range functions and queries read, are checked by a Guard.
 type Store struct {
 	*raftstore.Store
 	Guard Guard
