@@ -23,8 +23,8 @@ const (
 	observeEvery = 500 * time.Millisecond
 	// silentAfter is the silence after which a node counts as down. Nodes send a heartbeat every second.
 	silentAfter = 2500 * time.Millisecond
-	// minAfterCue is the number of operations on registers that a verdict needs. One client makes more in two seconds,
-	// even if a round trip takes 50 ms.
+	// minAfterCue is the number of operations on registers that a verdict needs after the cue, which is the note that
+	// asks the operator to inject faults. One client makes more in two seconds, even if a round trip takes 50 ms.
 	minAfterCue = 25
 )
 
@@ -36,27 +36,32 @@ func runExisting(ctx context.Context, o Options, s *Summary) (err error) {
 		return err
 	}
 	defer db.Close()
+
 	status, err := db.Status(ctx)
 	if err != nil {
 		return err
 	}
 	t.options.ClusterID = status.ClusterID // no later client may reach another cluster at the same address
 	s.Nodes = int(status.LiveNodes + status.SuspectNodes + status.DeadNodes)
+
 	others, err := scratches(ctx, db)
 	if err != nil {
 		return err
 	}
 	for _, name := range others {
-		o.Note(fmt.Sprintf("The cluster has the data of another check. If that has ended, run: locus check remove %s", name))
+		o.Note(fmt.Sprintf(
+			"The cluster has the data of another check. If that has ended, run: locus check remove %s", name))
 	}
+
 	if t.dir, err = os.MkdirTemp("", "locus-check-"); err != nil {
 		return err
 	}
-	defer os.Remove(t.dir) // it stays if it has the files of a violation
+	defer os.Remove(t.dir) // this fails, and so keeps the directory, if a violation has left files in it
 
 	s.Scratch = string(t.scratch)
 	o.Note(fmt.Sprintf("The check writes to the keyspaces and apps %s* of cluster %s.", t.scratch, status.ClusterID))
 	err = run(ctx, t, o, s)
+
 	if o.Keep {
 		o.Note(fmt.Sprintf("To remove the check's data, run: locus check remove %s", t.scratch))
 	} else if _, removal := Remove(context.WithoutCancel(ctx), db, s.Scratch); removal != nil {
@@ -69,12 +74,14 @@ func runExisting(ctx context.Context, o Options, s *Summary) (err error) {
 // observe waits until the given time, and records the nodes that are down meanwhile. It then waits for the cluster to
 // accept writes.
 func (n *Nemesis) observe(ctx context.Context, until time.Time) error {
-	since := make(map[string]time.Duration) // of the current outages, by node
+	since := make(map[string]time.Duration) // when each current outage began, by the name of what is down
 	end := func(what string) {
-		n.Add(Incident{Fault: Down, What: what, At: since[what], Lasted: time.Duration(n.Load.clock.Now()) - since[what]})
+		now := time.Duration(n.Load.clock.Now())
+		n.Add(Incident{Fault: Down, What: what, At: since[what], Lasted: now - since[what]})
 		n.Load.ResetPauses()
 		delete(since, what)
 	}
+
 	for Sleep(ctx, min(observeEvery, time.Until(until))) && time.Now().Before(until) {
 		silent, complete := n.Load.silentNodes(ctx)
 		for what, at := range silent {
@@ -88,6 +95,7 @@ func (n *Nemesis) observe(ctx context.Context, until time.Time) error {
 			}
 		}
 	}
+
 	for _, what := range slices.Sorted(maps.Keys(since)) {
 		end(what)
 	}
@@ -124,7 +132,7 @@ func (l *Load) narrow(v *Verdict, cue, end history.Instant) error {
 }
 
 // silentNodes returns the nodes that do not report, with the times of their last reports on the load's clock. complete
-// says that all other nodes are known to report.
+// says that all other nodes are known to report. If the nodes cannot be listed, the placement driver counts as silent.
 func (l *Load) silentNodes(ctx context.Context) (silent map[string]time.Duration, complete bool) {
 	ctx, cancel := context.WithTimeout(ctx, silentAfter)
 	defer cancel()
@@ -133,6 +141,7 @@ func (l *Load) silentNodes(ctx context.Context) (silent map[string]time.Duration
 	if err != nil {
 		return map[string]time.Duration{"the placement driver": asked}, false
 	}
+
 	silent = make(map[string]time.Duration)
 	complete = true
 	for _, n := range nodes {

@@ -15,10 +15,10 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// The app's table has lists in several partitions, which it calls shards. The last one has a range of its own.
+// The app's table has lists in several partitions, which the app calls shards. The last shard has a range of its own.
 const (
 	listApp      = "check-lists"
-	inApp        = len(txnKeyspaces) // the keyspace of a place that is a row
+	inApp        = len(txnKeyspaces) // the value of place.keyspace for a row of the table
 	shards       = 3
 	rowsPerShard = 2
 )
@@ -31,13 +31,14 @@ func rowsOf(generation int) (out []place) {
 	return out
 }
 
+// shard returns the shard of a row. It follows from the digit that rowsOf puts after the prefix of the key.
 func (p place) shard() int { return int(p.key[len(listPrefix)]-'0') / rowsPerShard }
 
 func (p place) row(numbers string) listapp.Row {
 	return listapp.Row{Name: p.key, Shard: p.shard(), Numbers: numbers}
 }
 
-// numbersOf is valueOf for a row.
+// numbersOf returns the numbers that the get of a row has found, which are empty if the row does not exist.
 func numbersOf(row listapp.Row, err error) (string, error) {
 	if errors.Is(err, table.ErrNotFound) {
 		return "", nil
@@ -58,6 +59,7 @@ func (w *worker) callApp(ctx context.Context, x history.Transaction, rows []plac
 		reach = listapp.Within
 		rows = rows[rng.IntN(shards)*rowsPerShard:][:rowsPerShard]
 	}
+
 	name := listapp.Append + reach
 	plan := planSteps(rows, rng)
 	record := t.record
@@ -69,6 +71,7 @@ func (w *worker) callApp(ctx context.Context, x history.Transaction, rows []plac
 			plan = append(plan, plannedStep{list: p})
 		}
 	}
+
 	numbers := t.numbersFor(plan)
 	in := listapp.Argument{Shard: rows[rng.IntN(len(rows))].shard()}
 	for i, s := range plan {
@@ -77,13 +80,16 @@ func (w *worker) callApp(ctx context.Context, x history.Transaction, rows []plac
 			in.Steps[i].Numbers = fmt.Sprint(numbers[i], " ")
 		}
 	}
+
 	var found []string
 	var err error
 	call := func(how httpclient.Repetition) (int, error) {
 		return t.http.Write(ctx, "/v1/call/"+t.inApp(name), in, &found, how)
 	}
 	switch {
-	case byHTTP && isView: // the clients send a key, but a view keeps no response
+	case byHTTP && isView:
+		// The request has an idempotency key, as those of the TypeScript and Python clients do. But the nodes keep no
+		// response of a view, so copies could differ, and none is sent on purpose.
 		x.Via = viaAppViewByHTTP
 		_, err = call(httpclient.IfNeeded)
 	case byHTTP:
@@ -99,20 +105,25 @@ func (w *worker) callApp(ctx context.Context, x history.Transaction, rows []plac
 	w.recordCall(x, plan, numbers, found, t.ended(x.Via, 1, err), record)
 }
 
-// scanRows adds the app's lists to there. It reads them as plain records, so that it does not rely on the code of tables.
-func (t *transactions) scanRows(ctx context.Context, there map[place]string) error {
+// scanRows adds the app's lists to stored. It reads them as plain records, so that it does not rely on the code of
+// tables.
+func (t *transactions) scanRows(ctx context.Context, stored map[place]string) error {
 	if t.rows == nil {
 		return nil
 	}
 	records, err := t.load.scanEqualReplicas(ctx, listApp)
+	if err != nil {
+		return err
+	}
+
 	for _, r := range records {
 		if key, _ := tuple.Unpack([]byte(r.key)); len(key) > 2 && key[1] == listapp.Table {
 			var row listapp.Row
 			if json.Unmarshal([]byte(r.value), &row) != nil {
 				return violates("", "the row %q holds %q", r.key, r.value)
 			}
-			there[place{inApp, row.Name}] += row.Numbers // a row that comes twice shows as a duplicate
+			stored[place{inApp, row.Name}] += row.Numbers // if a row occurs twice, the check finds duplicate numbers
 		}
 	}
-	return err
+	return nil
 }

@@ -19,6 +19,7 @@ import (
 // connectHTTP creates the HTTP client, or notes why there is none.
 func (t *transactions) connectHTTP(ctx context.Context) error {
 	l := t.load
+	// An error is fatal only if the user has given the URLs. Otherwise, one URL that works is enough.
 	urls, err := l.httpURLs(ctx)
 	switch {
 	case err != nil && len(l.http) > 0:
@@ -33,13 +34,14 @@ func (t *transactions) connectHTTP(ctx context.Context) error {
 		})
 		return nil
 	}
+
 	if t.http, err = httpclient.New(l.clientOptions(), urls); err == nil {
 		context.AfterFunc(l.ctx, t.http.Close)
 	}
 	return err
 }
 
-// httpURLs returns the base URLs that work, and the error of one that does not.
+// httpURLs returns the base URLs that work. If some do not, it also returns the error of the first of those.
 func (l *Load) httpURLs(ctx context.Context) (urls []string, _ error) {
 	if !l.existing() {
 		for _, n := range l.cluster.Nodes() {
@@ -49,6 +51,7 @@ func (l *Load) httpURLs(ctx context.Context) (urls []string, _ error) {
 		}
 		return urls, nil
 	}
+
 	candidates := l.http
 	if len(candidates) == 0 {
 		nodes, err := l.admin.Nodes(ctx)
@@ -57,6 +60,7 @@ func (l *Load) httpURLs(ctx context.Context) (urls []string, _ error) {
 		}
 		candidates = httpclient.URLs(nodes)
 	}
+
 	errs := make([]error, len(candidates))
 	_ = parallel.All(len(candidates), func(i int) error {
 		errs[i] = httpclient.Probe(ctx, l.clientOptions(), candidates[i], l.scratch.name(txnKeyspaces[0]))
@@ -70,12 +74,16 @@ func (l *Load) httpURLs(ctx context.Context) (urls []string, _ error) {
 	return urls, cmp.Or(errs...)
 }
 
-// writeByHTTP makes a write, and lets half of the writes be repeated on purpose. list names it in a violation.
-func (t *transactions) writeByHTTP(list place, rng *rand.Rand, write func(httpclient.Repetition) (copies int, _ error)) error {
+// writeByHTTP calls write, and in half of the calls asks it to repeat its request on purpose. If the copies get
+// different responses, it reports a violation on list.
+func (t *transactions) writeByHTTP(
+	list place, rng *rand.Rand, write func(httpclient.Repetition) (copies int, _ error),
+) error {
 	how := httpclient.IfNeeded
 	if rng.IntN(2) == 0 {
 		how = []httpclient.Repetition{httpclient.Abandoned, httpclient.AtOnce, httpclient.AfterAnswer}[rng.IntN(3)]
 	}
+
 	copies, err := write(how)
 	if copies > 1 {
 		t.count(func(c *TransactionCounts) { c.Routes.RepeatedKeys++ })
@@ -96,10 +104,17 @@ func (w *worker) transactByHTTP(ctx context.Context, x history.Transaction, plan
 			c := &httpclient.Callback{Client: t.http}
 			err := f(t.getByHTTP(ctx, c.Evaluate), t.putByHTTP(ctx, c))
 			if errors.Is(err, errGiveUp) {
-				err = cmp.Or(c.Validate(ctx), err)
+				// The decision to give up counts only if the results that the callback has seen are consistent.
+				if invalid := c.Validate(ctx); invalid != nil {
+					err = invalid
+				}
 			} else if err == nil {
-				err = t.writeByHTTP(plan.steps[0].list, rng, func(how httpclient.Repetition) (int, error) { return c.Commit(ctx, how) })
+				err = t.writeByHTTP(plan.steps[0].list, rng, func(how httpclient.Repetition) (int, error) {
+					return c.Commit(ctx, how)
+				})
 			}
+
+			// If a result has changed, the callback runs again after a random pause, whose bound grows.
 			if !httpclient.IsStale(err) || !Sleep(ctx, rand.N(time.Millisecond<<min(runs, 8))) {
 				return 0, t.ended(viaCallback, runs, err), err
 			}
@@ -107,7 +122,8 @@ func (w *worker) transactByHTTP(ctx context.Context, x history.Transaction, plan
 	})
 }
 
-// viewByHTTP reads three lists as those clients run a view's callback. Each read goes to another node.
+// viewByHTTP reads three lists as the TypeScript and Python clients run a view's callback, except that the node changes
+// with every read.
 func (w *worker) viewByHTTP(ctx context.Context, x history.Transaction, lists []place, rng *rand.Rand) {
 	t := w.load.transactions
 	rng.Shuffle(len(lists), func(i, j int) { lists[i], lists[j] = lists[j], lists[i] })
@@ -115,7 +131,10 @@ func (w *worker) viewByHTTP(ctx context.Context, x history.Transaction, lists []
 	w.readLists(x, t.getByHTTP(ctx, (&httpclient.View{Client: t.http}).Evaluate), lists[:3], t.recordView)
 }
 
-func (t *transactions) getByHTTP(ctx context.Context, evaluate func(context.Context, httpclient.Op) (json.RawMessage, error)) getList {
+// getByHTTP returns a function that reads a list, from a row or a plain key, by passing an operation to evaluate.
+func (t *transactions) getByHTTP(
+	ctx context.Context, evaluate func(context.Context, httpclient.Op) (json.RawMessage, error),
+) getList {
 	return func(p place) (string, error) {
 		var op httpclient.Op
 		if p.keyspace == inApp {
@@ -127,7 +146,9 @@ func (t *transactions) getByHTTP(ctx context.Context, evaluate func(context.Cont
 		if err != nil {
 			return "", err
 		}
-		var found struct { // it has one of these fields, or none if the list is empty
+
+		// The result has one of these fields, or none if the list is empty.
+		var found struct {
 			Numbers, Value string
 			Bytes          []byte `json:"value_base64"`
 		}
@@ -136,12 +157,16 @@ func (t *transactions) getByHTTP(ctx context.Context, evaluate func(context.Cont
 	}
 }
 
+// putByHTTP returns a function that writes a list, to a row or a plain key, as part of a callback.
 func (t *transactions) putByHTTP(ctx context.Context, c *httpclient.Callback) putList {
 	return func(p place, value string) (err error) {
-		if p.keyspace == inApp { // a table may refuse a write, so the clients evaluate it at once
-			_, err = c.Evaluate(ctx, httpclient.Op{"op": "table.put", "table": t.inApp(listapp.Table), "record": p.row(value)})
+		if p.keyspace == inApp {
+			// A table may refuse a write, so the TypeScript and Python clients evaluate the write at once.
+			op := httpclient.Op{"op": "table.put", "table": t.inApp(listapp.Table), "record": p.row(value)}
+			_, err = c.Evaluate(ctx, op)
 		} else {
-			c.Append(httpclient.Op{"op": "put", "keyspace": p.portable(t.load.scratch).Keyspace, "key": p.key, "value": value})
+			name := p.portable(t.load.scratch).Keyspace
+			c.Append(httpclient.Op{"op": "put", "keyspace": name, "key": p.key, "value": value})
 		}
 		return err
 	}

@@ -17,15 +17,15 @@ const (
 	MaxNodes   = 9
 	MaxClients = 64
 	MaxTime    = time.Hour
-	// MaxClockOffset keeps any two clocks within 180 ms. After a start, a node leads no range unless its clock is within
-	// 187 ms of the median, and both other nodes may have the opposite offset.
+	// MaxClockOffset keeps any two clocks within 180 ms. After a start, a node leads no range unless its clock is
+	// within 187 ms of the median, and both other nodes may have the opposite offset.
 	MaxClockOffset = 90 * time.Millisecond
 )
 
 // maxOperations is the approximate maximum of operations in a run. Everything that clients were told is kept in memory
 // until it is checked, about 200 bytes per operation. So clients of long runs work more slowly. The workloads for
-// events add about a fifth to the operations, with up to 500 bytes each. Those for transactions add at most a third,
-// and the half of them that is on lists takes about 1.5 KB each while it is checked.
+// events add about a fifth to the operations, with up to 500 bytes each. Those for transactions add at most a third.
+// Half of the transactions are on lists, and each of these takes about 1.5 KB while it is checked.
 const maxOperations = 3_000_000
 
 // every returns the minimum time between the starts of a goroutine's operations.
@@ -35,15 +35,16 @@ func (o Options) every() time.Duration {
 
 // Options configures Run. Zero values are defaults.
 type Options struct {
-	// Binary is the locus to run. Required, except with Existing.
+	// Binary is the locus executable that the nodes run. It is required, except with Existing.
 	Binary string
 	// Args are further arguments of each "locus start".
 	Args []string
 	// Time is how long clients work and faults are injected. Default: one minute.
 	Time time.Duration
-	// Faults are the kinds of faults to inject. Nil: all; empty: none.
+	// Faults are the kinds of faults to inject. Nil means all kinds, and an empty slice means none.
 	Faults []Fault
-	// Clients is the number of clients, each with six goroutines, one more for events and two for transactions. Default: 8.
+	// Clients is the number of clients, each with six goroutines, one more for events and two for transactions.
+	// Default: 8.
 	Clients int
 	// Nodes is the number of nodes. Default: 3.
 	Nodes int
@@ -67,8 +68,9 @@ type Options struct {
 	ClockOffset time.Duration
 	// History is a directory, which is created, for the whole history and a page that shows it. Default: none.
 	History string
-	// Existing, if not nil, makes Run use this cluster instead of starting one. Run then works in scratch keyspaces, which
-	// it removes, and injects no faults. It ignores the options for nodes and faults, and leaves out events and backups.
+	// Existing, if not nil, makes Run use this cluster instead of starting one. Run then works in scratch keyspaces,
+	// which it removes, and injects no faults. It ignores the options for nodes and faults, and leaves out events and
+	// backups.
 	Existing *client.Options
 	// HTTP has URLs of the HTTP API of the existing cluster. Default: the addresses that its nodes report.
 	HTTP []string
@@ -93,8 +95,11 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
-// ownFlags would let a node use the directory or the addresses of another cluster.
-var ownFlags = []string{"--data", "--join", "--listen", "--advertise", "--gossip-listen", "--gossip-advertise", "--http-listen", "--expose"}
+// ownFlags are the flags that Options.Args must not have, because they would let a node use the directory or the
+// addresses of another cluster.
+var ownFlags = []string{
+	"--data", "--join", "--listen", "--advertise", "--gossip-listen", "--gossip-advertise", "--http-listen", "--expose",
+}
 
 // Validate checks the options. Its errors use the names of the command's flags.
 func (o Options) Validate() error {

@@ -10,10 +10,11 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 )
 
-// The routes of the operations on lists, as in history.Transaction.Via.
+// A route is the API by which an operation on lists reaches the cluster. These are the values of
+// history.Transaction.Via.
 const (
 	viaGo            = "Go transaction"
-	viaGet           = "get" // also of several keys, and a scan
+	viaGet           = "get" // a get of one or several keys, or a scan
 	viaSnapshot      = "snapshot"
 	viaNative        = "native procedure"
 	viaCallback      = "HTTP callback"
@@ -54,7 +55,8 @@ func (c *RouteCounts) add(via string) {
 	*counts[via]++
 }
 
-// startRoutes deploys the app and finds the HTTP endpoints. Every release with apps also has dry runs and /v1/view.
+// startRoutes deploys the app and finds the HTTP endpoints, if the cluster version at has apps. The HTTP routes need no
+// check of their own, because every release with apps also has dry runs and /v1/view.
 func (t *transactions) startRoutes(ctx context.Context, at version.Number) (err error) {
 	if at < version.Apps {
 		reason := fmt.Sprintf("the cluster is at version %d, and this needs version %d", at, version.Apps)
@@ -64,6 +66,7 @@ func (t *transactions) startRoutes(ctx context.Context, at version.Number) (err 
 		})
 		return nil
 	}
+
 	if t.rows, err = listapp.Deploy(ctx, t.load.admin.DB, t.load.scratch.name(listApp), shards-1); err != nil {
 		return fmt.Errorf("deploying the app for lists: %w", err)
 	}
@@ -82,6 +85,7 @@ func (w *worker) useRoutes(ctx context.Context, x history.Transaction, generatio
 	case p < 40 && hasHTTP:
 		w.viewByHTTP(ctx, x, all, rng)
 	case p < 55:
+		// The transaction chooses among the rows and the last two plain keys.
 		w.transactInGo(ctx, x, planTransaction(all[len(all)-len(rows)-2:], rng), false)
 	default:
 		w.callApp(ctx, x, rows, rng)

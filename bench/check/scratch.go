@@ -13,8 +13,8 @@ import (
 	"github.com/locuskv/locus/internal/admin/appclient"
 )
 
-// scratch is the beginning of all names that a run uses in an existing cluster, such as "check-1a2b3c4d". It is empty
-// in a cluster of the check's own.
+// scratch is the prefix of all names that a run uses in an existing cluster, such as "check-1a2b3c4d". It is empty if
+// the check has started the cluster itself.
 type scratch string
 
 // name returns the name that a keyspace, table or app of the workloads has in the cluster: "check-queue" becomes
@@ -48,7 +48,8 @@ func scratches(ctx context.Context, db *client.DB) (names []string, _ error) {
 	return names, err
 }
 
-// removalPatience is how long Remove repeats after errors. It outlasts an election, and the lease of an interrupted deploy.
+// removalPatience is how long Remove retries after errors. It outlasts an election, and the lease of an interrupted
+// deploy.
 const removalPatience = 30 * time.Second
 
 // Remove drops the apps and keyspaces of a run on an existing cluster, whose Summary.Scratch is name. It returns the
@@ -57,8 +58,11 @@ func Remove(ctx context.Context, db *client.DB, name string) (found int, err err
 	if name == "" || scratchOf(name) != name {
 		return 0, fmt.Errorf("%q is not the name of a check, such as check-1a2b3c4d", name)
 	}
+
 	// An interrupted run may still have the creation of a keyspace under way, so the last pass must find nothing.
-	for n := 1; n > 0; found = max(found, n) {
+	for {
+		var n int
+		// If Poll gives up, err has the error of the last attempt.
 		_ = Poll(ctx, removalPatience, func() (bool, error) {
 			n, err = dropScratch(ctx, db, name)
 			return err == nil || errors.Is(err, client.ErrPermission), err
@@ -66,17 +70,22 @@ func Remove(ctx context.Context, db *client.DB, name string) (found int, err err
 		if err != nil {
 			return found, fmt.Errorf("removing %s: %w", name, err)
 		}
+		if n == 0 {
+			return found, nil
+		}
+		found = max(found, n)
 	}
-	return found, nil
 }
 
-// dropScratch lists the keyspaces of a run, and drops them. An app goes first, with its functions and triggers.
+// dropScratch lists the keyspaces of a run, and drops them.
 func dropScratch(ctx context.Context, db *client.DB, name string) (found int, _ error) {
 	all, err := db.Keyspaces(ctx)
 	if err != nil {
 		return 0, err
 	}
 	all = slices.DeleteFunc(all, func(k client.KeyspaceInfo) bool { return scratchOf(k.Name) != name })
+
+	// Apps are dropped first, with their functions and triggers.
 	for _, k := range all {
 		if _, err = appclient.Read(ctx, db, k.Name); err == nil {
 			err = appclient.Drop(ctx, db, k.Name)
@@ -85,15 +94,20 @@ func dropScratch(ctx context.Context, db *client.DB, name string) (found int, _ 
 			return len(all), err
 		}
 	}
-	jobs, err := db.ListJobs(ctx, client.JobFilter{Brief: true}) // the apps' triggers, which are canceled by now
-	for _, j := range jobs {
-		if err == nil && scratchOf(j.ID) == name {
-			err = db.Job(j.ID).Delete(ctx)
-		}
-	}
+
+	// Dropping an app cancels its triggers, but their jobs remain.
+	jobs, err := db.ListJobs(ctx, client.JobFilter{Brief: true})
 	if err != nil {
 		return len(all), err
 	}
+	for _, j := range jobs {
+		if scratchOf(j.ID) == name {
+			if err := db.Job(j.ID).Delete(ctx); err != nil {
+				return len(all), err
+			}
+		}
+	}
+
 	for _, k := range all {
 		if err := dropKeyspace(ctx, db, k); err != nil && !errors.As(err, new(*client.KeyspaceNotFoundError)) {
 			return len(all), err

@@ -10,8 +10,8 @@ import (
 
 // target is the cluster that a load runs on.
 type target struct {
-	// cluster has the processes of the nodes. It is nil for an existing cluster, whose nodes have no native functions for
-	// the check, and which the check must not disturb.
+	// cluster has the processes of the nodes. It is nil for an existing cluster, whose nodes have no native functions
+	// for the check, and which the check must not disturb.
 	cluster *cluster.Cluster
 	options client.Options // of the clients of an existing cluster
 	http    []string       // Options.HTTP
@@ -43,7 +43,8 @@ func (t target) open(ctx context.Context, attempt time.Duration) (conn, error) {
 	return conn{db, t.scratch}, err
 }
 
-// conn is a client that translates the names of keyspaces. Code that passes DB on must translate names itself.
+// conn is a client that translates the names of keyspaces with scratch.name. Code that uses the embedded DB directly,
+// or passes it on, must translate names itself.
 type conn struct {
 	*client.DB
 	scratch

@@ -6,7 +6,8 @@ import (
 )
 
 // TieRule states the rule of Tie, for reports.
-const TieRule = "a tie means that the rounds of both overlap, or that the higher median is at most 10% above the lower one"
+const TieRule = "a tie means that the rounds of both overlap, " +
+	"or that the higher median is at most 10% above the lower one"
 
 // Tie reports whether the rates of two stores, one for each round, differ by no more than the noise. See TieRule.
 func Tie(a, b []float64) bool {
@@ -17,7 +18,7 @@ func Tie(a, b []float64) bool {
 	return overlap || max(Median(a), Median(b)) <= 1.1*min(Median(a), Median(b))
 }
 
-// Verdict returns the ratio of the median rates, such as "2.50" or "tie (0.96)". It returns "-" if the base has no rate.
+// Verdict returns the ratio of the median rates, such as "2.50" or "tie (0.96)", or "-" if the base has no rate.
 func Verdict(rates, base []float64) string {
 	if Median(base) == 0 {
 		return "-"

@@ -30,11 +30,16 @@ const tableSize tableload.Size = 20_000
 // maxClients is the number of clients in the busy rows.
 const maxClients = 64
 
+// tableWorkloads are the workloads in the order of the report.
+var tableWorkloads = []string{
+	"sale", "mine", "sale+worker", "tenants", "reserve", "key", "get", "list", "applist", "page",
+}
+
 // tableRun is the state of "peers tables".
 type tableRun struct {
 	plan     contest.Plan
 	locus    *cluster.Connected
-	doors    []string // the nodes' HTTP addresses, with the delay
+	doors    []string // the addresses at which the nodes serve HTTP, behind the delay of --rtt
 	postgres *postgres.Servers
 	pool     *pgxpool.Pool
 	stocks   map[string]*stock // by workload in Locus, and one for PostgreSQL
@@ -54,6 +59,7 @@ func runTables(ctx context.Context, args []string) (err error) {
 	_ = f.Parse(args)
 	r.plan.Warmup = min(r.plan.Duration/4, time.Second)
 	r.plan.Logf = func(string, ...any) {}
+
 	g, err := children.NewGroup("", "locus-tables-")
 	if err != nil {
 		return err
@@ -61,6 +67,7 @@ func runTables(ctx context.Context, args []string) (err error) {
 	defer func() { err = errors.Join(err, g.Close()) }()
 	links := cluster.NewLinks(*rtt)
 	defer links.Close()
+
 	if *programs != "" {
 		if r.postgres, err = postgres.Start(ctx, g, *programs, links.Front); err != nil {
 			return err
@@ -70,11 +77,13 @@ func runTables(ctx context.Context, args []string) (err error) {
 			return err
 		}
 		defer r.pool.Close()
-		if err := r.maintain(ctx, fmt.Sprintf(tablesSchema, tableSize, tableload.FirstOwnedSeat, tableload.SeatsPerOwner), ""); err != nil {
+		schema := fmt.Sprintf(tablesSchema, tableSize, tableload.FirstOwnedSeat, tableload.SeatsPerOwner)
+		if err := r.maintain(ctx, schema, ""); err != nil {
 			return err
 		}
 		fmt.Fprintf(os.Stderr, "postgres %s: %s\n", r.postgres.Version, strings.Join(postgres.Settings, ", "))
 	}
+
 	options := cluster.Options{Binary: *binary, In: g.Dir(), Args: cluster.NoSplits(), RTT: *rtt}
 	if r.locus, err = cluster.Launch(ctx, options, 3, time.Minute); err != nil {
 		return err
@@ -90,6 +99,7 @@ func runTables(ctx context.Context, args []string) (err error) {
 	if err := tableSize.Load(ctx, r.locus.DB, *binary, g.Dir(), tableload.Source); err != nil {
 		return err
 	}
+
 	return r.report(ctx, rows)
 }
 
@@ -98,20 +108,27 @@ func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
 	fmt.Fprintf(os.Stderr, "%s\n%-24s %12s %12s %11s  %-22s  %s\n", load.TieRule,
 		"row", "median ops/s", "of postgres", "connections", "rounds", "servers' CPU µs/op")
 	for _, clients := range []int{maxClients, 1} {
-		for _, workload := range []string{"sale", "mine", "sale+worker", "tenants", "reserve", "key", "get", "list", "applist", "page"} {
+		for _, workload := range tableWorkloads {
 			var chosen []*tableRow
 			for _, via := range []string{"postgres", "http", "go"} {
 				row := r.newRow(workload, clients, via)
-				if rows.MatchString(row.Name) && (workload != "key" || via == "http") && (via != "postgres" || r.pool != nil) {
+				implemented := workload != "key" || via == "http"
+				running := via != "postgres" || r.pool != nil
+				if rows.MatchString(row.Name) && implemented && running {
 					chosen = append(chosen, row)
 				}
 			}
-			if err := r.plan.Run(ctx, lists.Map(chosen, func(row *tableRow) *contest.Entry { return &row.Entry })); err != nil {
+
+			entries := lists.Map(chosen, func(row *tableRow) *contest.Entry { return &row.Entry })
+			if err := r.plan.Run(ctx, entries); err != nil {
 				return err
 			}
+
+			// PostgreSQL's row comes first, and the others are compared with it.
 			var base []float64
 			for _, row := range chosen {
-				fmt.Fprintf(os.Stderr, "%-24s %12.0f %12s %11s  %6.0f  %4.0f\n", row.Name, load.Median(row.Rates), load.Verdict(row.Rates, base),
+				fmt.Fprintf(os.Stderr, "%-24s %12.0f %12s %11s  %6.0f  %4.0f\n",
+					row.Name, load.Median(row.Rates), load.Verdict(row.Rates, base),
 					row.connections(), row.Rates, row.cpu)
 				if row.via == "postgres" {
 					base = row.Rates
@@ -122,8 +139,8 @@ func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
 	return nil
 }
 
-// maintain runs statements on PostgreSQL, and then vacuums and analyzes some tables, or all, so that autovacuum does not do that
-// during a measurement.
+// maintain runs statements on PostgreSQL. It then vacuums and analyzes the given tables, or all if tables is empty, so
+// that autovacuum does not do that during a measurement.
 func (r *tableRun) maintain(ctx context.Context, sql, tables string) error {
 	if _, err := r.pool.Exec(ctx, sql); err != nil {
 		return err
@@ -132,7 +149,8 @@ func (r *tableRun) maintain(ctx context.Context, sql, tables string) error {
 	return err
 }
 
-// drain is a worker that takes mails in batches, until it has taken as many as were sold.
+// drain is a worker that takes mails in batches, until it has taken one for each sale. The number of sales arrives on
+// sold when the clients have stopped.
 func (r *tableRun) drain(ctx context.Context, via string, sold <-chan int) error {
 	const batch = 256
 	q, err := queue.Open(ctx, r.locus.DB, "tickets", "mail", queue.Options{})
@@ -140,11 +158,16 @@ func (r *tableRun) drain(ctx context.Context, via string, sold <-chan int) error
 		return err
 	}
 	defer q.Close()
-	for taken, total := 0, math.MaxInt; taken < total && err == nil; {
+
+	taken := 0
+	total := math.MaxInt // until the number of sales is known
+	for taken < total && err == nil {
 		var mails []string
 		if via == "postgres" {
 			err = pgx.BeginFunc(ctx, r.pool, func(tx pgx.Tx) (err error) {
-				rows, _ := tx.Query(ctx, "DELETE FROM mail WHERE id = ANY (ARRAY (SELECT id FROM mail ORDER BY id FOR UPDATE SKIP LOCKED LIMIT $1)) RETURNING body", batch)
+				// CollectRows also returns the error of Query.
+				rows, _ := tx.Query(ctx, "DELETE FROM mail WHERE id = ANY "+
+					"(ARRAY (SELECT id FROM mail ORDER BY id FOR UPDATE SKIP LOCKED LIMIT $1)) RETURNING body", batch)
 				mails, err = pgx.CollectRows(rows, pgx.RowTo[string])
 				return err
 			})
@@ -155,6 +178,7 @@ func (r *tableRun) drain(ctx context.Context, via string, sold <-chan int) error
 			_, err = q.AckBatch(ctx, mails)
 			err = cmp.Or(failed, err)
 		}
+
 		taken += len(mails)
 		if len(mails) < batch {
 			select {
@@ -166,20 +190,23 @@ func (r *tableRun) drain(ctx context.Context, via string, sold <-chan int) error
 	return err
 }
 
+// tablesSchema creates PostgreSQL's tables and fills them. Its arguments are the size of the data, the first owned seat
+// and the number of seats per owner.
 const tablesSchema = `
 CREATE TABLE authors (id int PRIMARY KEY, name text NOT NULL);
 CREATE TABLE articles (id int PRIMARY KEY, author int NOT NULL, title text NOT NULL);
 CREATE TABLE seats (id int PRIMARY KEY, hall text NOT NULL, price int NOT NULL, buyer text) WITH (fillfactor = 80);
 CREATE TABLE mail (id bigserial PRIMARY KEY, body text NOT NULL);
 INSERT INTO authors SELECT i, 'author ' || i FROM generate_series(1, %[1]d / 10) i;
-INSERT INTO articles SELECT i, 1 + mod(i, %[1]d / 10), 'What every programmer should know about the number ' || i FROM generate_series(0, %[1]d - 1) i;
+INSERT INTO articles SELECT i, 1 + mod(i, %[1]d / 10), 'What every programmer should know about the number ' || i
+	FROM generate_series(0, %[1]d - 1) i;
 INSERT INTO seats SELECT %[2]d + i, '', 40, 'owner ' || mod(i, %[1]d / %[3]d) FROM generate_series(0, %[1]d - 1) i;
 CREATE INDEX ON articles (author, id);
 CREATE INDEX ON seats (buyer, id) WHERE buyer IS NOT NULL`
 
 // query is the client of PostgreSQL. Each operation is one prepared statement.
 func (r *tableRun) query(ctx context.Context, workload string, want []tableload.Record) error {
-	var rows pgx.Rows // it also has the error of Query
+	var rows pgx.Rows // CollectRows also returns the error of Query
 	switch workload {
 	case "get":
 		rows, _ = r.pool.Query(ctx, "SELECT * FROM articles WHERE id = $1", want[0].ID)
@@ -188,9 +215,11 @@ func (r *tableRun) query(ctx context.Context, workload string, want []tableload.
 	case "mine":
 		rows, _ = r.pool.Query(ctx, "SELECT id, price, buyer FROM seats WHERE buyer = $1 ORDER BY id", want[0].Buyer)
 	case "page":
-		rows, _ = r.pool.Query(ctx, "SELECT a.*, name FROM articles a JOIN authors ON authors.id = author ORDER BY a.id DESC LIMIT 20")
+		rows, _ = r.pool.Query(ctx,
+			"SELECT a.*, name FROM articles a JOIN authors ON authors.id = author ORDER BY a.id DESC LIMIT 20")
 	case "reserve", "sale", "tenants":
-		rows, _ = r.pool.Query(ctx, `WITH sold AS (UPDATE seats SET buyer = $2 WHERE id = $1 AND buyer IS NULL RETURNING *),
+		rows, _ = r.pool.Query(ctx,
+			`WITH sold AS (UPDATE seats SET buyer = $2 WHERE id = $1 AND buyer IS NULL RETURNING *),
 			sent AS (INSERT INTO mail (body) SELECT 'To ' || buyer || ': seat ' || id || ' is yours.' FROM sold)
 			SELECT * FROM sold`, want[0].ID, want[0].Buyer)
 	}

@@ -47,8 +47,10 @@ func (r *tableRun) newRow(workload string, clients int, via string) *tableRow {
 	if via != "go" {
 		row.Candidates = contest.Pooled(clients, 0)
 	}
-	table := row.workload
+
+	// Rows that sell from the same table share its stock. PostgreSQL has one table of seats for all workloads.
 	if tableload.Sells(row.workload) {
+		table := row.workload
 		if via == "postgres" {
 			table = via
 		}
@@ -76,6 +78,7 @@ func (row *tableRow) measure(ctx context.Context, t contest.Turn) (float64, erro
 	return rate, err
 }
 
+// turn creates the seats, connects the clients, warms up, and returns the operations per second that it then measures.
 func (row *tableRow) turn(ctx context.Context, t contest.Turn) (float64, error) {
 	if err := row.restock(ctx, t.Warmup+t.Duration); err != nil {
 		return 0, err
@@ -85,22 +88,27 @@ func (row *tableRow) turn(ctx context.Context, t contest.Turn) (float64, error) 
 	if err != nil {
 		return 0, err
 	}
+
 	servers := row.run.locus.PIDs()
 	if row.via == "postgres" {
 		servers = row.run.postgres.PIDs
 	}
 	if !t.Probe {
-		contest.AwaitQuiet(ctx, t.Duration, func() time.Duration { return child.FamilyCPU(append(servers, os.Getpid())...) })
+		contest.AwaitQuiet(ctx, t.Duration, func() time.Duration {
+			return child.FamilyCPU(append(servers, os.Getpid())...)
+		})
 	}
 	if _, err := row.work(ctx, pool, t.Warmup); err != nil {
 		return 0, err
 	}
+
 	before := child.FamilyCPU(servers...)
 	begun := time.Now()
 	ops, err := row.work(ctx, pool, t.Duration)
 	rate := float64(ops) / time.Since(begun).Seconds()
 	if err == nil && !t.Probe {
-		row.cpu = append(row.cpu, float64((child.FamilyCPU(servers...)-before).Microseconds())/float64(ops))
+		used := child.FamilyCPU(servers...) - before
+		row.cpu = append(row.cpu, float64(used.Microseconds())/float64(ops))
 	}
 	return rate, err
 }
@@ -114,21 +122,26 @@ func (row *tableRow) restock(ctx context.Context, length time.Duration) (err err
 	s := row.stock
 	from := s.seats
 	s.seats = max(from, int(s.issued.Load())+int(s.rate*length.Seconds())+4*row.clients)
+
 	if row.via == "postgres" {
-		sql := fmt.Sprintf("INSERT INTO seats SELECT i, 'hall ' || mod(i, 12), 40 FROM generate_series(%d, %d) i", from, s.seats-1)
+		sql := fmt.Sprintf("INSERT INTO seats SELECT i, 'hall ' || mod(i, 12), 40 FROM generate_series(%d, %d) i",
+			from, s.seats-1)
 		if row.drains {
 			sql += "; TRUNCATE mail"
 		}
 		return r.maintain(ctx, sql, "seats, mail")
 	}
+
 	if row.drains {
 		err = queue.Purge(ctx, r.locus.DB, "tickets", "mail")
 	}
-	return cmp.Or(err, tableload.AddSeats(ctx, r.locus.DB, row.workload, from, s.seats))
+	addErr := tableload.AddSeats(ctx, r.locus.DB, row.workload, from, s.seats)
+	return cmp.Or(err, addErr)
 }
 
-// connect returns a pool of n connections, which the clients take in turn. HTTP connections are spread over the nodes, as
-// those of many TypeScript clients are, so a single client has one to each node. The caller must call closeAll in any case.
+// connect returns a pool of n connections, which the clients take in turn. HTTP connections are spread over the nodes,
+// as those of many TypeScript clients are, so the pool has at least one for each node. The caller must call closeAll,
+// even after an error.
 func (row *tableRow) connect(n int) (pool chan tableload.Client, closeAll func(), err error) {
 	var conns []net.Conn
 	closeAll = func() {
@@ -136,6 +149,7 @@ func (row *tableRow) connect(n int) (pool chan tableload.Client, closeAll func()
 			_ = conn.Close()
 		}
 	}
+
 	r := row.run
 	pool = make(chan tableload.Client, max(n, len(r.doors)))
 	for i := range cap(pool) {
@@ -157,20 +171,29 @@ func (row *tableRow) connect(n int) (pool chan tableload.Client, closeAll func()
 }
 
 // work runs the clients for a time, waits for the worker, and returns the number of operations.
-func (row *tableRow) work(ctx context.Context, pool chan tableload.Client, duration time.Duration) (ops int, err error) {
-	s, sells := row.stock, tableload.Sells(row.workload)
+func (row *tableRow) work(
+	ctx context.Context, pool chan tableload.Client, duration time.Duration,
+) (ops int, err error) {
+	s := row.stock
+	sells := tableload.Sells(row.workload)
 	first := int(s.issued.Load())
 	end := time.Now().Add(duration)
+
 	sold := make(chan int, 1)
 	drained := make(chan error, 1)
 	if row.drains {
 		go func() { drained <- row.run.drain(ctx, row.via, sold) }()
 	}
-	soldOut := func() bool { return sells && int(s.issued.Load())+row.clients > s.seats } // each client may take one more
+
+	// The clients go on only while a seat is left for each of them, because all of them may pass this test at once.
+	soldOut := func() bool { return sells && int(s.issued.Load())+row.clients > s.seats }
 	err = parallel.Each(ctx, row.clients, func(ctx context.Context, _ int) error {
 		for !soldOut() {
 			do := <-pool
-			err := cmp.Or(ctx.Err(), do(ctx, row.workload, tableSize.Answer(row.workload, int(s.issued.Add(1))-1)))
+			canceled := ctx.Err() // the HTTP client ignores ctx
+			want := tableSize.Answer(row.workload, int(s.issued.Add(1))-1)
+			err := do(ctx, row.workload, want)
+			err = cmp.Or(canceled, err)
 			pool <- do
 			if err != nil || time.Now().After(end) {
 				return err
@@ -178,6 +201,7 @@ func (row *tableRow) work(ctx context.Context, pool chan tableload.Client, durat
 		}
 		return nil
 	})
+
 	ops = int(s.issued.Load()) - first
 	sold <- ops
 	if row.drains && err == nil {

@@ -1,8 +1,9 @@
-// Package salesapp is the app that "locus demo", "locus check" and the tests of seams run, and an audit of its records.
+// Package salesapp has the app that "locus demo", "locus check" and the tests in internal/suites/seams run, and an
+// audit of its records.
 //
-// A sale inserts a row with an index entry, enqueues a job, and makes a later call. That call and a trigger on the table
-// each add 1 to a counter of the sale, so every lost or repeated effect shows. The module is written in C, because a
-// node then compiles it in milliseconds.
+// A sale inserts a row with an index entry, enqueues a job, and creates a task that calls a function later. That task
+// and a trigger on the table each add 1 to a counter of the sale, so every lost or repeated effect shows. The module is
+// written in C, because a node then compiles it in milliseconds.
 package salesapp
 
 import (
@@ -20,7 +21,7 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// App is the app under a name.
+// App is the name under which the app is deployed.
 type App string
 
 // Tickets is the app under its usual name.
@@ -49,9 +50,12 @@ func (s Sale) table() string {
 // Deploy deploys an edition of the app. Successive editions have different code, and replace the index of seats.
 func (a App) Deploy(ctx context.Context, db *client.DB, edition int) error {
 	code := bytes.ReplaceAll(module, []byte("edition0"), fmt.Append(nil, "edition", edition%10))
+
+	// The app's definition is the rest of the line "app" in the module's manifest.
 	_, manifest, _ := bytes.Cut(code, []byte("\napp "))
 	definition, _, _ := bytes.Cut(manifest, []byte("\n"))
-	_, err := appclient.Deploy(ctx, db, string(a), appclient.Module{Code: code, Definition: string(definition)}, appclient.Options{Prune: true})
+	m := appclient.Module{Code: code, Definition: string(definition)}
+	_, err := appclient.Deploy(ctx, db, string(a), m, appclient.Options{Prune: true})
 	return err
 }
 
@@ -87,6 +91,7 @@ func (a App) Read(ctx context.Context, db *client.DB) (Effects, error) {
 	return e, nil
 }
 
+// add counts a record as an effect of the sale to which it belongs. It ignores the records that belong to no sale.
 func (e Effects) add(item client.Item) (err error) {
 	var sale Sale
 	var rows, entries, jobs int
@@ -98,18 +103,26 @@ func (e Effects) add(item client.Item) (err error) {
 	case len(key) > 2 && (key[1] == "seats" || key[1] == "orders"):
 		rows = 1
 		err = json.Unmarshal(item.Value, &sale)
-	case len(key) > 6 && key[1] == int64(1): // (partition, 1, table, index ID, ..., buyer, tenant, seat)
+	case len(key) > 6 && key[1] == int64(1):
+		// The key of an index entry is (partition, 1, table, index ID, ..., buyer, tenant, seat).
 		end := key[len(key)-3:]
 		entries = 1
 		sale = Sale{end[1].(int64), end[2].(int64), end[0].(string)}
 	case len(key) == 4 && key[1] == int64(3):
+		// The key of a counter is (null, 3, name, sale as JSON).
 		counters[key[2]], err = strconv.Atoi(string(item.Value))
 		err = errors.Join(err, json.Unmarshal([]byte(key[3].(string)), &sale))
 	default:
 		return nil
 	}
+
 	n := e[sale]
-	e[sale] = Counts{n.Rows + rows, n.Entries + entries, n.Jobs + jobs, n.Reminders + counters["reminded"], n.Tallies + counters["tallied"]}
+	n.Rows += rows
+	n.Entries += entries
+	n.Jobs += jobs
+	n.Reminders += counters["reminded"]
+	n.Tallies += counters["tallied"]
+	e[sale] = n
 	return err
 }
 
@@ -122,7 +135,9 @@ func (e Effects) Check(told map[Sale]bool) error {
 		}
 	}
 	for sale, acknowledged := range told {
-		if n, found := e[sale]; (found || acknowledged) && n != (Counts{1, 1, 1, 1, 1}) {
+		n, found := e[sale]
+		happened := found || acknowledged
+		if happened && n != (Counts{1, 1, 1, 1, 1}) {
 			return fmt.Errorf("the sale %+v has %+v instead of one of each", sale, n)
 		}
 	}

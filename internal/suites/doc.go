@@ -1,3 +1,3 @@
-// Package suites groups the tests that belong to no single package. The default run has features, with a short cluster
-// test of each feature, and importrules. The others are the long suites, which need the build tag "integration".
+// Package suites groups the tests that belong to no single package. Two suites run by default: features, which has a
+// short cluster test of each feature, and importrules. The others are long, and need the build tag "integration".
 package suites

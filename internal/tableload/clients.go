@@ -26,15 +26,16 @@ import (
 // Client runs one operation of a workload, and fails unless its answer is want.
 type Client func(ctx context.Context, workload string, want []Record) error
 
-// Check returns the error of an operation, or one for a wrong answer.
+// Check returns err if the operation has failed, and otherwise an error if its answer is not want.
 func Check(want, got []Record, err error) error {
-	if err == nil && !slices.Equal(got, want) && !reflect.DeepEqual(got, want) { // only buyers need the slow comparison
+	// Only records with a buyer, which is a pointer, need the slower reflect.DeepEqual.
+	if err == nil && !slices.Equal(got, want) && !reflect.DeepEqual(got, want) {
 		return fmt.Errorf("the answer is %+v instead of %+v", got, want)
 	}
 	return err
 }
 
-// FromGo uses the Go client, with the same functions as ByHTTP.
+// FromGo returns a Client that uses the Go client. It calls the same functions as that of ByHTTP.
 func FromGo(db *client.DB) Client {
 	return func(ctx context.Context, workload string, want []Record) (err error) {
 		r := want[0]
@@ -53,7 +54,8 @@ func FromGo(db *client.DB) Client {
 		case "get":
 			got.Records[0], err = tabledb.Get(ctx, db, articles, r.ID)
 		case "list", "applist":
-			got, err = tabledb.List(ctx, db, listed[workload], table.Query{Index: "by-author", Equal: []any{r.Author}, Limit: 10})
+			query := table.Query{Index: "by-author", Equal: []any{r.Author}, Limit: 10}
+			got, err = tabledb.List(ctx, db, listed[workload], query)
 		default:
 			got.Records, err = client.NewFunc[any, []Record](workload).Call(ctx, db, nil)
 		}
@@ -61,8 +63,8 @@ func FromGo(db *client.DB) Client {
 	}
 }
 
-// ByHTTP sends the TypeScript client's requests on one connection. To cost as little as PostgreSQL's driver, it uses no
-// http.Client, and looks for the text of the answer instead of parsing it.
+// ByHTTP returns a Client that sends the TypeScript client's requests on one connection. To cost as little as
+// PostgreSQL's driver, it uses no http.Client, and looks for the text of the answer instead of parsing the response.
 func ByHTTP(conn net.Conn) Client {
 	in := bufio.NewReader(conn)
 	return func(_ context.Context, workload string, want []Record) error {
@@ -73,8 +75,9 @@ func ByHTTP(conn net.Conn) Client {
 		if err != nil {
 			return err
 		}
+
 		text, _ := json.Marshal(want)
-		if len(want) == 1 {
+		if len(want) == 1 { // a single record may come without an array around it
 			text = bytes.Trim(text, "[]")
 		}
 		got, err := io.ReadAll(response.Body)
@@ -85,8 +88,9 @@ func ByHTTP(conn net.Conn) Client {
 	}
 }
 
-// request returns the HTTP request for r. A call with a buyer gets an automatic idempotency key that lasts until the given
-// time. That includes the view mine, because the TypeScript client cannot tell an app's views from its procedures.
+// request returns the HTTP request for r. A call with a buyer gets an automatic idempotency key that lasts until the
+// given time. That includes the view "mine", because the TypeScript client cannot tell an app's views from its
+// procedures.
 func request(workload string, r Record, until time.Time) []byte {
 	const protocol = " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive\r\n"
 	path := "/v1/call/" + workload + "?"
@@ -100,7 +104,8 @@ func request(workload string, r Record, until time.Time) []byte {
 		path = "/v1/txn"
 		body = fmt.Sprintf(`{"then":[{"op":"table.get","table":"articles","key":[%d]}]}`, r.ID)
 	case "list", "applist":
-		return fmt.Appendf(nil, "GET /v1/tables/%s/records?index=by-author&limit=10&equal=%d"+protocol+"\r\n", tables.Of(listed[workload]).Name(), r.Author)
+		return fmt.Appendf(nil, "GET /v1/tables/%s/records?index=by-author&limit=10&equal=%d"+protocol+"\r\n",
+			tables.Of(listed[workload]).Name(), r.Author)
 	case "reserve":
 		path += "keyspace=seats&home_base64=" + url.QueryEscape(base64.StdEncoding.EncodeToString(tuple.MustPack(r.ID)))
 	case "sale":
@@ -111,12 +116,15 @@ func request(workload string, r Record, until time.Time) []byte {
 		path = "/v1/call/tickets:tenants"
 		tenant = `"hall":"` + r.Hall + `",`
 	}
+
 	if r.Buyer != nil {
 		body = fmt.Sprintf(`{%s"id":%d,"buyer":%q}`, tenant, r.ID, *r.Buyer)
 		if workload == "mine" {
 			body = fmt.Sprintf("%q", *r.Buyer)
 		}
-		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n", until.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
+		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n",
+			until.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
 	}
-	return fmt.Appendf(nil, "POST %s"+protocol+"content-type: application/json\r\n%sContent-Length: %d\r\n\r\n%s", path, key, len(body), body)
+	return fmt.Appendf(nil, "POST %s"+protocol+"content-type: application/json\r\n%sContent-Length: %d\r\n\r\n%s",
+		path, key, len(body), body)
 }

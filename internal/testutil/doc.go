@@ -1,3 +1,3 @@
-// Package testutil groups the tools of tests and checkers. They import only base, so that the tests of every layer can
-// use them.
+// Package testutil groups the tools of tests and checkers. They import no layer but internal/base, so that the tests of
+// every layer can use them.
 package testutil

@@ -1,5 +1,6 @@
-// Package contest schedules the measurements of all comparisons in "locus bench peers". Each store first gets its best
-// number of connections for a row, and the stores then take turns for several rounds. load.Verdict judges the rates.
+// Package contest schedules the measurements of all comparisons in "locus bench peers". A row is one workload on which
+// stores are compared. Short probes first find each store's best number of connections for a row, and the stores then
+// take turns for several rounds. load.Verdict judges the rates.
 package contest
 
 import (
@@ -18,7 +19,7 @@ type Plan struct {
 	Logf func(format string, args ...any)
 }
 
-// Entry is a store in a row.
+// Entry is one of the stores that a row compares.
 type Entry struct {
 	Name string
 	// Candidates are the numbers of connections to try, in order. There are none for a client that manages its own.
@@ -26,7 +27,8 @@ type Entry struct {
 	// Measure runs a turn, and returns its operations per second.
 	Measure func(context.Context, Turn) (float64, error)
 
-	// Run sets the chosen number of connections, which is 0 without candidates, and the rate of each round.
+	// Plan.Run sets these to the chosen number of connections, which is 0 without candidates, and to the rate of each
+	// round.
 	Connections int
 	Rates       []float64
 }
@@ -39,8 +41,8 @@ type Turn struct {
 	Probe bool
 }
 
-// Pooled returns the candidates for a client whose connections carry one request at a time: one connection for each caller,
-// and then half as many each time, down to four. If fixed is positive, it is the only candidate.
+// Pooled returns the candidates for a client whose connections carry one request at a time: one connection for each
+// caller, and then half as many each time, down to four. If fixed is positive, it is the only candidate.
 func Pooled(callers, fixed int) []int {
 	if fixed > 0 {
 		return []int{fixed}
@@ -61,8 +63,8 @@ func Multiplexed(callers int) []int {
 	return candidates
 }
 
-// Run chooses the connections of all entries, and then measures all rows in each round. The entries of a row follow each
-// other, so that changes in the machine's speed affect them all, and each round begins with another one.
+// Run chooses the connections of all entries, and then measures all rows in each round. The entries of a row follow
+// each other, so that changes in the machine's speed affect them all. The entry that goes first changes every round.
 func (p Plan) Run(ctx context.Context, rows ...[]*Entry) error {
 	for _, row := range rows {
 		for _, e := range row {
@@ -71,6 +73,7 @@ func (p Plan) Run(ctx context.Context, rows ...[]*Entry) error {
 			}
 		}
 	}
+
 	for round := range p.Rounds {
 		for _, row := range rows {
 			for i := range row {
@@ -98,10 +101,12 @@ func (p Plan) choose(ctx context.Context, e *Entry) error {
 	if len(e.Candidates) < 2 {
 		return nil
 	}
+
 	length := min(p.Duration, max(p.Duration/10, time.Second))
 	var best float64
 	for _, n := range e.Candidates {
-		rate, err := e.Measure(ctx, Turn{Connections: n, Duration: length, Warmup: min(p.Warmup, length/2), Probe: true})
+		probe := Turn{Connections: n, Duration: length, Warmup: min(p.Warmup, length/2), Probe: true}
+		rate, err := e.Measure(ctx, probe)
 		if err != nil {
 			return err
 		}
@@ -116,8 +121,9 @@ func (p Plan) choose(ctx context.Context, e *Entry) error {
 	return nil
 }
 
-// AwaitQuiet waits before a turn of the given duration until background work, such as compaction, has ended: until the CPU
-// time grows by less than a third of an interval. It gives up after 40 intervals, or at once if the CPU time is 0 (unknown).
+// AwaitQuiet waits before a turn of the given duration until background work, such as compaction, has ended. It takes
+// the work to have ended when the CPU time grows by less than a third of the interval between two samples. It gives up
+// after 40 intervals, or at once if the CPU time is 0, which means unknown.
 func AwaitQuiet(ctx context.Context, duration time.Duration, cpu func() time.Duration) {
 	interval := min(duration, 250*time.Millisecond)
 	for range 40 {

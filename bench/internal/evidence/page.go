@@ -21,8 +21,8 @@ var pageTemplate = sync.OnceValue(func() *template.Template {
 
 // These bound the size of the page, together with the limits on the length of texts in the template.
 const (
-	maxNodes = 40 // transactions of an anomaly
-	maxSteps = 12 // of each
+	maxNodes = 40 // the transactions that are drawn of an anomaly
+	maxSteps = 12 // the steps that are drawn of each transaction
 )
 
 // page is the data of the template.
@@ -41,7 +41,7 @@ type node struct {
 	ID, Y, Height int
 	From, Took    time.Duration
 	Lines         []stepLine
-	Omitted       int                 // steps
+	Omitted       int                 // the number of steps that are not drawn
 	Edge          *history.Dependency // to the next node, or back to the first
 	Last          bool
 }
@@ -65,16 +65,24 @@ func (r *Run) Draw(path string, f Findings) error {
 	return writeFile(path, func(w io.Writer) error { return pageTemplate().Execute(w, p) })
 }
 
+// nodesOf lays out the transactions of an anomaly from top to bottom, and returns their total height.
 func nodesOf(a *history.AppendError, all []history.Transaction) (nodes []node, height int) {
 	const lineHeight, gap = 18, 56 // pixels; the template draws the edges into the gaps
 	involved := map[string]bool{a.Key: true}
 	for _, d := range a.Cycle {
 		involved[d.Key] = true
 	}
+
 	for i, id := range a.Transactions[:min(len(a.Transactions), maxNodes)] {
 		t := all[id]
-		n := node{Transaction: t, ID: id, Y: height, From: time.Duration(t.Call), Took: time.Duration(t.Return - t.Call)}
-		n.Omitted = max(0, len(t.Steps)-maxSteps)
+		n := node{
+			Transaction: t,
+			ID:          id,
+			Y:           height,
+			From:        time.Duration(t.Call),
+			Took:        time.Duration(t.Return - t.Call),
+			Omitted:     max(0, len(t.Steps)-maxSteps),
+		}
 		for j, s := range t.Steps[:len(t.Steps)-n.Omitted] {
 			n.Lines = append(n.Lines, stepLine{s, (j + 2) * lineHeight, involved[s.Key]})
 		}
@@ -83,7 +91,7 @@ func nodesOf(a *history.AppendError, all []history.Transaction) (nodes []node, h
 			n.Edge = &a.Cycle[i]
 		}
 		nodes = append(nodes, n)
-		height = height + n.Height + gap
+		height += n.Height + gap
 	}
 	nodes[len(nodes)-1].Last = true
 	return nodes, height

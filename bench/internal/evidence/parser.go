@@ -24,8 +24,13 @@ func newParser(name string, r io.Reader) *parser {
 	p.source.Init(r)
 	p.source.Filename = name
 	p.source.Mode = scanner.ScanIdents | scanner.ScanStrings
-	p.source.Whitespace |= 1 << ','
-	p.source.IsIdentRune = func(c rune, _ int) bool { return c >= '0' && c <= ':' || c >= 'a' && c <= 'z' }
+	p.source.Whitespace |= 1 << ',' // in EDN, a comma is white space
+	// Both numbers and keywords are scanned as identifiers. In ASCII, the colon follows the digits.
+	p.source.IsIdentRune = func(c rune, _ int) bool {
+		digitOrColon := c >= '0' && c <= ':'
+		letter := c >= 'a' && c <= 'z'
+		return digitOrColon || letter
+	}
 	p.source.Error = func(_ *scanner.Scanner, problem string) { p.require(false, "the file is damaged: "+problem) }
 	return p
 }
@@ -53,7 +58,7 @@ func (p *parser) parse(token rune, depth int) any {
 		return s
 	case token != scanner.Ident:
 		p.require(false, fmt.Sprintf("%s: unexpected %q", foreign, text))
-	case text[0] <= '9':
+	case text[0] <= '9': // the identifier begins with a digit
 		n, err := strconv.ParseUint(text, 10, 64)
 		p.require(err == nil, "a number is malformed or too large")
 		return n
@@ -63,6 +68,7 @@ func (p *parser) parse(token rune, depth int) any {
 	return nil
 }
 
+// foreign begins the message for a file that Run.Write cannot have written.
 const foreign = `this is not a history of "locus check"`
 
 // as returns a parsed value, which must have the type T.

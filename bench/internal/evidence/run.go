@@ -30,12 +30,14 @@ type Run struct {
 	Transactions []history.Transaction // on lists
 	Operations   []history.Operation   // on registers
 	Faults       []Fault
-	// Views has the writes of Transactions, and each snapshot as one transaction. Of two concurrent writes, a snapshot may
-	// have only the later one. So Transactions has its reads list by list, and Views is checked regardless of real time.
+	// Views has those of Transactions that write, and the reads of each snapshot as one transaction. Of two concurrent
+	// writes, a snapshot may have only the later one. So Views is checked regardless of real time, and Transactions,
+	// which is checked against real time, has the reads of a snapshot as one transaction for each list.
 	Views []history.Transaction
 	// Versioned says that the cluster promises that a timestamp names one version of a register.
 	Versioned bool
-	// Error is what the run ended with, which may concern a workload whose history is not saved. It is empty if the run passed.
+	// Error is the error with which the run ended, which may concern a workload whose history is not saved. It is empty
+	// if the run passed.
 	Error string
 }
 
@@ -48,9 +50,10 @@ type Fault struct {
 // Findings are the results of the checks of a Run.
 type Findings struct {
 	Lists, Registers error
-	// Transactions counts those that committed, and Operations those that were answered. The others prove nothing alone.
+	// Transactions counts the transactions that committed, and Operations the operations that were answered. The others
+	// prove nothing on their own.
 	Transactions, Operations int
-	// File is that of the transactions to which Lists refers.
+	// File names the file with the transactions to which the error in Lists refers.
 	File string
 }
 
@@ -78,6 +81,7 @@ func committed(t history.Transaction) bool { return t.Outcome == history.Committ
 // CheckViews checks that Run.Views is serializable.
 func CheckViews(views []history.Transaction) error {
 	return history.CheckAppends(lists.Map(views, func(t history.Transaction) history.Transaction {
+		// If all transactions overlap, real time puts no order on them.
 		t.Call = 0
 		t.Return = 1
 		return t

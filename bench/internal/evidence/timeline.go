@@ -38,7 +38,7 @@ type tick struct {
 	Label time.Duration
 }
 
-// shade is a fault. It has a label unless that would overlap the previous one.
+// shade is the shaded band that marks a fault in the charts. It has a label unless that would overlap the previous one.
 type shade struct {
 	Fault
 	X, Width int
@@ -55,9 +55,12 @@ type chart struct {
 // buckets has the latencies of one kind of operation, by the time of the call and by history.Outcome.
 type buckets [width / bucketWidth][3][]history.Instant
 
+// timeline lays out a chart for each kind of operation, the axes, and the faults.
 func (r *Run) timeline() (t timeline) {
 	end := float64(r.end()) + 1
 	x := func(at time.Duration) int { return min(int(float64(at)/end*width), width-1) }
+
+	// Collect the latencies by the kind of operation.
 	kinds := make(map[string]*buckets)
 	add := func(kind string, call, answer history.Instant, o history.Outcome) {
 		if kinds[kind] == nil && len(kinds) >= maxCharts {
@@ -70,7 +73,7 @@ func (r *Run) timeline() (t timeline) {
 		*b = append(*b, answer-call)
 	}
 	for _, o := range r.Operations {
-		outcome := history.Committed // a comparison that does not hold is an answer too
+		outcome := history.Committed // this includes a compare-and-swap that found another value
 		if o.Output.Unknown {
 			outcome = history.Indeterminate
 		}
@@ -91,6 +94,8 @@ func (r *Run) timeline() (t timeline) {
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		t.Charts = append(t.Charts, kinds[kind].chart(kind))
 	}
+
+	// The axis of time has ticks at whole seconds or minutes, and the axis of latency at each power of ten.
 	unit := time.Second
 	if end > float64(5*time.Minute) {
 		unit = time.Minute
@@ -102,16 +107,20 @@ func (r *Run) timeline() (t timeline) {
 	for d := 100 * time.Second; len(t.Decades) <= decades; d /= 10 {
 		t.Decades = append(t.Decades, tick{len(t.Decades) * decade, d})
 	}
-	t.Faults, t.Shades = len(r.Faults), shades(r.Faults, x)
+
+	t.Faults = len(r.Faults)
+	t.Shades = shades(r.Faults, x)
 	return t
 }
 
-// shades leaves out the faults that begin in the same pixel as an earlier one and cover nothing more.
+// shades returns the shades of faults, given the function x that maps a time to a pixel. It leaves out a fault that
+// begins in the same pixel as an earlier one and covers nothing more.
 func shades(faults []Fault, x func(time.Duration) int) (out []shade) {
 	start := -1
 	covered := 0
 	nextLabel := 0
-	for _, f := range slices.SortedFunc(slices.Values(faults), func(a, b Fault) int { return cmp.Compare(a.At, b.At) }) {
+	byStart := slices.SortedFunc(slices.Values(faults), func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
+	for _, f := range byStart {
 		from := x(f.At)
 		to := x(f.At+f.Lasted) + 1
 		if from == start && to <= covered {
@@ -136,19 +145,20 @@ func (b *buckets) chart(kind string) chart {
 		}
 		if answered := outcomes[history.Committed]; len(answered) > 0 {
 			slices.Sort(answered)
+			// quantile returns a horizontal line across the bucket, on the logarithmic axis that has 100 s at its top.
 			quantile := func(q float64) string {
 				seconds := time.Duration(answered[int(math.Ceil(q*float64(len(answered))))-1]).Seconds()
 				return fmt.Sprintf("M%d %.0fh%d", x, decade*min(max(2-math.Log10(seconds), 0), decades), bucketWidth)
 			}
-			c.Median = c.Median + quantile(0.5)
-			c.P99 = c.P99 + quantile(0.99)
-			c.Max = c.Max + quantile(1)
+			c.Median += quantile(0.5)
+			c.P99 += quantile(0.99)
+			c.Max += quantile(1)
 		}
 		if len(outcomes[history.Aborted]) > 0 {
-			c.Aborted += fmt.Sprintf("M%d 10l4 4m0-4l-4 4", x+1)
+			c.Aborted += fmt.Sprintf("M%d 10l4 4m0-4l-4 4", x+1) // a cross
 		}
 		if len(outcomes[history.Indeterminate]) > 0 {
-			c.Unknown += fmt.Sprintf("M%d 1h6l-3 7z", x)
+			c.Unknown += fmt.Sprintf("M%d 1h6l-3 7z", x) // a triangle
 		}
 	}
 	return c

@@ -26,15 +26,18 @@ type event struct {
 	outcome    history.Outcome
 }
 
+// nemesis is the client of the events of faults. It is Jepsen's name for the process that injects them.
 const nemesis = -1
 
 // Write writes ListsFile, ViewsFile and RegistersFile to dir, even if they have no operations. Each has all faults.
 func (r *Run) Write(dir string) error {
 	end := r.end()
 	var faults, onLists, onViews, onRegisters []event
+	// add appends an invocation and its completion. An operation without an answer completes at the end of the run.
 	add := func(to *[]event, id, client int, call, answer history.Instant, o history.Outcome) {
 		*to = append(*to, event{call, 0, id, client, o}, event{max(call, min(answer, end)), 1, id, client, o})
 	}
+
 	for i, f := range r.Faults {
 		add(&faults, i, nemesis, history.Instant(f.At), history.Instant(f.At+f.Lasted), history.Indeterminate)
 	}
@@ -53,7 +56,9 @@ func (r *Run) Write(dir string) error {
 		}
 		add(&onRegisters, i, o.Client, o.Call, o.Return, outcome)
 	}
-	return errors.Join(r.writeEvents(filepath.Join(dir, ListsFile), append(onLists, faults...), transactions(r.Transactions).fields),
+
+	return errors.Join(
+		r.writeEvents(filepath.Join(dir, ListsFile), append(onLists, faults...), transactions(r.Transactions).fields),
 		r.writeEvents(filepath.Join(dir, ViewsFile), append(onViews, faults...), transactions(r.Views).fields),
 		r.writeEvents(filepath.Join(dir, RegistersFile), append(onRegisters, faults...), r.registerFields))
 }
@@ -66,46 +71,54 @@ func (r *Run) Write(dir string) error {
 //
 // The last line has the result of the run, and shows that the file is complete. Elle ignores it, like the faults.
 func (r *Run) writeEvents(path string, events []event, fields func(event) string) error {
-	slices.SortFunc(events, func(a, b event) int { return cmp.Or(cmp.Compare(a.time, b.time), a.completes-b.completes, a.id-b.id) })
+	slices.SortFunc(events, func(a, b event) int {
+		return cmp.Or(cmp.Compare(a.time, b.time), a.completes-b.completes, a.id-b.id)
+	})
+
 	return writeFile(path, func(w io.Writer) error {
 		const line = "{:index %d, :time %d, :type %s, :process %v, %s}\n"
-		// by client, and by id
-		idle := make(map[int][]int)
-		running := make(map[int]int)
+		idle := make(map[int][]int)  // the idle processes of each client
+		running := make(map[int]int) // the process of each open operation, by the operation's id
 		processes := 0
 		for i, e := range events {
 			free := idle[e.client]
 			switch {
 			case e.client == nemesis:
 				f := r.Faults[e.id]
-				fmt.Fprintf(w, line, i, e.time, ":info", ":nemesis", fmt.Sprintf(":f %s, :value %s, :what %s, :lasted %d",
-					[...]string{":start", ":stop"}[e.completes], quote(f.Kind), quote(f.What), f.Lasted))
+				fault := fmt.Sprintf(":f %s, :value %s, :what %s, :lasted %d",
+					[...]string{":start", ":stop"}[e.completes], quote(f.Kind), quote(f.What), f.Lasted)
+				fmt.Fprintf(w, line, i, e.time, ":info", ":nemesis", fault)
 			case e.completes == 0:
 				if len(free) == 0 {
 					free = []int{processes}
-					processes = processes + 1
+					processes++
 				}
 				running[e.id] = free[0]
 				idle[e.client] = free[1:]
 				fmt.Fprintf(w, line, i, e.time, ":invoke", free[0], fields(e))
 			default:
-				fmt.Fprintf(w, line, i, e.time, types[e.outcome], running[e.id], fmt.Sprintf("%s, :id %d, :client %d", fields(e), e.id, e.client))
+				completion := fmt.Sprintf("%s, :id %d, :client %d", fields(e), e.id, e.client)
+				fmt.Fprintf(w, line, i, e.time, types[e.outcome], running[e.id], completion)
 				if e.outcome != history.Indeterminate {
 					idle[e.client] = append(free, running[e.id])
 				}
 				delete(running, e.id)
 			}
 		}
-		result := fmt.Sprintf(":f :end, :value %s, :versioned %t, :views %t", quote(r.Error), r.Versioned, filepath.Base(path) == ViewsFile)
-		_, err := fmt.Fprintf(w, line, len(events), r.end(), ":info", ":nemesis", result) // also returns any earlier error of w
+
+		result := fmt.Sprintf(":f :end, :value %s, :versioned %t, :views %t",
+			quote(r.Error), r.Versioned, filepath.Base(path) == ViewsFile)
+		// w is a bufio.Writer, so the last write also returns the error of any earlier one.
+		_, err := fmt.Fprintf(w, line, len(events), r.end(), ":info", ":nemesis", result)
 		return err
 	})
 }
 
 type transactions []history.Transaction
 
-// fields formats a transaction. Elle believes every read in :value, but the reads of a transaction of unknown
-// outcome count only if it turns out to have committed. So :value has results only in :ok, and :observed has the others.
+// fields formats a transaction. Elle believes every read in :value, but the reads of a transaction of unknown outcome
+// count only if it turns out to have committed. So :value has the results of reads only in an :ok line. Other
+// completions have them in :observed.
 func (ts transactions) fields(e event) string {
 	t := ts[e.id]
 	switch {
@@ -114,10 +127,12 @@ func (ts transactions) fields(e event) string {
 	case t.Outcome == history.Committed:
 		return fmt.Sprintf(":f :txn, :value %v, :via %s", lists.Map(t.Steps, observed), quote(t.Via))
 	default:
-		return fmt.Sprintf(":f :txn, :value %v, :observed %v, :via %s", lists.Map(t.Steps, requested), lists.Map(t.Steps, observed), quote(t.Via))
+		return fmt.Sprintf(":f :txn, :value %v, :observed %v, :via %s",
+			lists.Map(t.Steps, requested), lists.Map(t.Steps, observed), quote(t.Via))
 	}
 }
 
+// requested formats a step without the result of a read.
 func requested(s history.Step) string {
 	if s.Append == 0 {
 		return fmt.Sprintf("[:r %s nil]", quote(s.Key))
@@ -125,6 +140,7 @@ func requested(s history.Step) string {
 	return fmt.Sprintf("[:append %s %d]", quote(s.Key), s.Append)
 }
 
+// observed formats a step with the result of a read.
 func observed(s history.Step) string {
 	if s.Append == 0 {
 		return fmt.Sprintf("[:r %s %v]", quote(s.Key), s.List)
@@ -145,6 +161,7 @@ func (r *Run) registerFields(e event) string {
 			answer += ", :found " + value(out.Value)
 		}
 	}
+
 	request := ":write, :value " + value(in.New)
 	switch in.Kind {
 	case history.Get:
@@ -175,5 +192,7 @@ func writeFile(path string, write func(io.Writer) error) error {
 		return err
 	}
 	w := bufio.NewWriterSize(f, 1<<16)
-	return errors.Join(cmp.Or(write(w), w.Flush()), f.Close())
+	writeErr := write(w)
+	flushErr := w.Flush() // it repeats the error of a failed write
+	return errors.Join(cmp.Or(writeErr, flushErr), f.Close())
 }

@@ -19,9 +19,10 @@ func (r *refusal) Error() string {
 	return fmt.Sprintf("HTTP status %d %s: %s", r.status, r.Code, r.Message)
 }
 
-// Is reports a lack of a permission or of credentials as the Go client does.
+// Is matches client.ErrPermission if a permission or the credentials are missing, as the Go client's errors do.
 func (r *refusal) Is(target error) bool {
-	return target == client.ErrPermission && (r.status == http.StatusUnauthorized || r.status == http.StatusForbidden)
+	denied := r.status == http.StatusUnauthorized || r.status == http.StatusForbidden
+	return target == client.ErrPermission && denied
 }
 
 // answer is the result of one attempt. Without a complete response, it has only err.
@@ -49,7 +50,8 @@ func (a answer) decode(out any) error {
 	return json.Unmarshal([]byte(a.body), out)
 }
 
-// temporary says whether the request is to be repeated. A proxy answers 502 for a node that is down.
+// temporary says whether the request is to be repeated. The status is 0 if there was no complete response, and a proxy
+// answers 502 for a node that is down.
 func (a answer) temporary() bool {
 	return slices.Contains([]int{0, 408, 429, 500, 502, 503, 504}, a.status) || a.code == "conflict"
 }
@@ -60,8 +62,8 @@ func (a answer) kept() bool {
 	return a.err == nil || a.code == "stale_read" || a.code == "function_failed"
 }
 
-// uncertain says whether the write may have taken effect despite the error. After result_not_kept it has, but what it
-// has read is unknown.
+// uncertain says whether the write may have taken effect despite the error. After result_not_kept, the write has taken
+// effect, but what it has read is unknown.
 func (a answer) uncertain() bool {
 	return slices.Contains([]string{"", "outcome_unknown", "internal", "request_id_expired", "result_not_kept"}, a.code)
 }

@@ -9,13 +9,14 @@ import (
 	"strings"
 )
 
-// Op is an operation of a transaction or a view, with the fields of the schema Operation.
+// Op is an operation of a transaction or a view, with the fields of the HTTP API's schema Operation.
 type Op map[string]any
 
 func (o Op) writes() bool { return strings.HasSuffix(o["op"].(string), "put") }
 
 // Callback is one run of a transaction's callback, like class Log of the TypeScript client. The result of an operation
-// comes from a dry run of it and the earlier writes. The commit sends all operations with the digests of their results.
+// comes from a dry run of the earlier writes and that operation. The commit sends all operations with the digests of
+// their results.
 type Callback struct {
 	Client  *Client
 	ops     []Op
@@ -33,7 +34,8 @@ func (c *Callback) Append(op Op) { c.ops = append(c.ops, op) }
 
 // Evaluate adds an operation, which the Callback then owns, and returns its result.
 func (c *Callback) Evaluate(ctx context.Context, op Op) (json.RawMessage, error) {
-	ops := append(slices.DeleteFunc(slices.Clone(c.ops), func(o Op) bool { return !o.writes() }), op)
+	writes := slices.DeleteFunc(slices.Clone(c.ops), func(o Op) bool { return !o.writes() })
+	ops := append(writes, op)
 	var run struct {
 		Results, Refusals []json.RawMessage
 		Digests           []string
@@ -44,6 +46,7 @@ func (c *Callback) Evaluate(ctx context.Context, op Op) (json.RawMessage, error)
 	if len(run.Results) != len(ops) || len(run.Digests) != len(ops) || run.Refusals != nil {
 		return nil, fmt.Errorf("a dry run of %d operations returned %s", len(ops), run)
 	}
+
 	op["expect"] = run.Digests[len(ops)-1]
 	c.Append(op)
 	return run.Results[len(ops)-1], nil
@@ -60,8 +63,10 @@ func (c *Callback) Commit(ctx context.Context, how Repetition) (copies int, _ er
 // Validate ends the run without writing. It fails unless all results that the callback has seen were true at one time.
 func (c *Callback) Validate(ctx context.Context) error {
 	if c.dryRuns < 2 {
-		return nil
+		return nil // a single result was true when it was read
 	}
+
+	// The writes after the last result that the callback has seen cannot affect any result.
 	seen := c.ops
 	for seen[len(seen)-1]["expect"] == nil {
 		seen = seen[:len(seen)-1]

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	firstTimeout = time.Second // of an attempt; it doubles up to four times
+	// The timeout of an attempt and the pause after it double whenever all nodes have been tried, up to four times.
+	firstTimeout = time.Second
 	pause        = 20 * time.Millisecond
 	maxResponse  = 1 << 20
 )
@@ -29,19 +30,19 @@ type Client struct {
 	http  *http.Client
 	token func(context.Context) (string, error) // may be nil
 	turn  atomic.Uint32                         // chooses the first node of a request
-	date  atomic.Int64                          // of the latest response, in Unix milliseconds
+	date  atomic.Int64                          // the Date header of the latest response, in Unix milliseconds
 }
 
 // Close closes the idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// request is a POST. Only that of a write has an idempotency key.
+// request is a POST request. key is its idempotency key, which is empty for a read.
 type request struct {
 	path, key string
 	body      []byte
 }
 
-// Read posts in until a node answers, and decodes the response into out.
+// Read posts the JSON encoding of in until a node answers, and decodes the response into out.
 func (c *Client) Read(ctx context.Context, path string, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -53,7 +54,8 @@ func (c *Client) Read(ctx context.Context, path string, in, out any) error {
 
 func (c *Client) nextNode() int { return int(c.turn.Add(1)) % len(c.urls) }
 
-// persist sends a request to one node after another, until a failure is not temporary or ctx ends. It returns all answers.
+// persist sends a request to one node after another, until it succeeds, fails permanently, or ctx ends. It returns the
+// answers of all attempts.
 func (c *Client) persist(ctx context.Context, node int, r request) (answers []answer) {
 	for i := 0; ; i++ {
 		round := min(i/len(c.urls), 4)
@@ -69,7 +71,9 @@ func (c *Client) persist(ctx context.Context, node int, r request) (answers []an
 func (c *Client) send(ctx context.Context, node int, r request, timeout time.Duration) answer {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.urls[node%len(c.urls)]+r.path, bytes.NewReader(r.body))
+
+	url := c.urls[node%len(c.urls)] + r.path
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(r.body))
 	if err != nil {
 		return answer{err: err}
 	}
@@ -84,6 +88,7 @@ func (c *Client) send(ctx context.Context, node int, r request, timeout time.Dur
 		}
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
+
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return answer{err: err}

@@ -18,8 +18,8 @@ import (
 
 const probeTimeout = 5 * time.Second
 
-// New returns a client with the credentials of o for at least one base URL. It refuses a URL to which a token would
-// travel in clear text. The client uses no proxy, and follows no redirect.
+// New returns a client for the base URLs, of which there must be at least one, with the credentials of o. It refuses a
+// URL to which a token would travel in clear text. The client uses no proxy, and follows no redirect.
 func New(o client.Options, urls []string) (*Client, error) {
 	transport := &http.Transport{TLSClientConfig: o.TLS, MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute}
 	transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -32,11 +32,12 @@ func New(o client.Options, urls []string) (*Client, error) {
 		}
 		transport.TLSClientConfig = files.ClientConfig()
 	}
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	c := &Client{http: &http.Client{Transport: transport, CheckRedirect: stay}, token: o.Token}
+	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	c := &Client{http: &http.Client{Transport: transport, CheckRedirect: noRedirect}, token: o.Token}
+
 	for _, base := range urls {
 		switch u, err := url.Parse(base); {
-		case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
+		case err != nil, u.Host == "", u.Scheme != "http" && u.Scheme != "https":
 			return nil, fmt.Errorf("%q is not a URL such as https://node1:27400", base)
 		case o.Token != nil && u.Scheme == "http" && !onLoopback(u.Host):
 			return nil, fmt.Errorf("the token would travel to %s in clear text; use https", base)
@@ -54,16 +55,19 @@ func Probe(ctx context.Context, o client.Options, base, keyspace string) error {
 		return err
 	}
 	defer c.Close()
+
 	body := fmt.Appendf(nil, `{"then":[{"op":"get","keyspace":%q,"key":"probe"}]}`, keyspace)
 	var out struct{ Succeeded bool }
-	if err := c.send(ctx, 0, request{path: "/v1/txn", body: body}, probeTimeout).decode(&out); err != nil || !out.Succeeded {
+	err = c.send(ctx, 0, request{path: "/v1/txn", body: body}, probeTimeout).decode(&out)
+	if err != nil || !out.Succeeded {
 		return fmt.Errorf("%s: %w", base, cmp.Or(err, errors.New("the response is not that of a node")))
 	}
 	return nil
 }
 
-// URLs returns the base URLs at which nodes may serve HTTP. A node uses TLS unless it listens only on loopback. Such an
-// address is left out if the node may be on another machine, because it could then belong to any program on this one.
+// URLs returns the base URLs at which nodes may serve HTTP. A node uses TLS unless it listens only on loopback. A
+// loopback address is left out if the node may be on another machine, because the address could then belong to any
+// program on this machine.
 func URLs(nodes []client.NodeInfo) (urls []string) {
 	for _, n := range nodes {
 		host, port, err := net.SplitHostPort(n.HTTPAddress)

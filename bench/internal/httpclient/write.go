@@ -31,9 +31,9 @@ const (
 // ErrCopiesDiffer is the error of a write for which the nodes have reported two outcomes.
 var ErrCopiesDiffer = errors.New("two copies of a write with one idempotency key got different responses")
 
-// Write posts in with a new idempotency key until the outcome is known, and decodes the response into out. It returns the
-// number of copies that it has sent. After any error but ErrCopiesDiffer and a *client.AmbiguousError, no copy has an
-// effect.
+// Write posts the JSON encoding of in with a new idempotency key until the outcome is known, and decodes the response
+// into out. It returns the number of copies that it has sent. After any error but ErrCopiesDiffer and a
+// *client.AmbiguousError, no copy has an effect.
 func (c *Client) Write(ctx context.Context, path string, in, out any, how Repetition) (copies int, _ error) {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -41,6 +41,8 @@ func (c *Client) Write(ctx context.Context, path string, in, out any, how Repeti
 	}
 	r := request{path, c.newKey(), body}
 	node := c.nextNode()
+
+	// If the write is repeated on purpose, its first copy begins at another node.
 	first := make(chan []answer, 1)
 	switch how {
 	case IfNeeded:
@@ -52,12 +54,14 @@ func (c *Client) Write(ctx context.Context, path string, in, out any, how Repeti
 	case AfterAnswer:
 		first <- c.persist(ctx, node+1, r)
 	}
+
 	last := c.persist(ctx, node, r)
 	answers := append(<-first, last...)
 	return len(answers), conclude(answers, out)
 }
 
-// newKey returns a key that names its deadline by the nodes' clocks, or sometimes a plain one. The clients use both forms.
+// newKey returns an idempotency key. Most keys name their deadline by the nodes' clocks, and some are plain, because
+// the TypeScript and Python clients use both forms.
 func (c *Client) newKey() string {
 	key := fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 	if date := c.date.Load(); date != 0 && rand.IntN(8) != 0 {
@@ -70,20 +74,24 @@ func (c *Client) newKey() string {
 func conclude(answers []answer, out any) error {
 	i := slices.IndexFunc(answers, answer.kept)
 	if i < 0 {
+		// No copy has reported an outcome. The write has failed only if none of them can have taken effect.
 		err := answers[len(answers)-1].err
 		if slices.ContainsFunc(answers, answer.uncertain) {
 			return &client.AmbiguousError{Cause: err}
 		}
 		return err
 	}
+
 	outcome := answers[i]
 	for _, a := range answers[i+1:] {
 		if a.kept() && a.body != outcome.body {
 			return fmt.Errorf("%w: %q and %q", ErrCopiesDiffer, outcome.body, a.body)
 		}
 	}
+
 	err := outcome.decode(out)
 	if err != nil && outcome.err == nil {
+		// The write has succeeded, but its response cannot be decoded.
 		return &client.AmbiguousError{Cause: err}
 	}
 	return err

@@ -16,7 +16,8 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// The names of the table and of the functions within the app. Append and Read get one of the suffixes Within and Across.
+// The names of the table and of the functions within the app. The name of a function is Append or Read, followed by
+// Within or Across.
 const (
 	Table  = "lists"
 	Append = "append"  // a procedure
@@ -35,25 +36,34 @@ type Row struct {
 	Numbers string `json:"numbers"`
 }
 
-// Argument is that of all functions. Each step reads a row, and then appends the step's Numbers to it, if it has any.
+// Argument is the argument of every function. Each step reads a row, and then appends the step's Numbers, if any, to
+// that row.
 type Argument struct {
 	Shard int   `json:"shard"` // where the call begins
 	Steps []Row `json:"steps"`
 }
 
-// Deploy deploys the app under a name, lets a range begin with the given shard, and returns the table.
+// Deploy deploys the app under a name, with a range that begins at the shard splitAt, and returns the table.
 func Deploy(ctx context.Context, db *client.DB, name string, splitAt int) (*table.Table[Row], error) {
-	// The keyspaces are created here, because a later split would need admin on the whole cluster.
+	// The keyspaces are created before the deploy, with their ranges, because a later split would need the permission
+	// admin on the whole cluster.
 	if err := db.CreateKeyspace(ctx, name+tables.IndexSuffix, client.KeyspaceOptions{Protected: true}); err != nil {
 		return nil, err
 	}
-	o := client.KeyspaceOptions{Protected: true, Group: client.GroupRule{Elements: 1}, SplitAt: [][]byte{tuple.MustPack(splitAt)}}
+	o := client.KeyspaceOptions{
+		Protected: true,
+		Group:     client.GroupRule{Elements: 1},
+		SplitAt:   [][]byte{tuple.MustPack(splitAt)},
+	}
 	if err := db.CreateKeyspace(ctx, name, o); err != nil {
 		return nil, err
 	}
+
+	// The app's definition is the rest of the line "app" in the module's manifest.
 	_, manifest, _ := bytes.Cut(module, []byte("\napp "))
 	definition, _, _ := bytes.Cut(manifest, []byte("\n"))
-	if _, err := appclient.Deploy(ctx, db, name, appclient.Module{Code: module, Definition: string(definition)}, appclient.Options{}); err != nil {
+	m := appclient.Module{Code: module, Definition: string(definition)}
+	if _, err := appclient.Deploy(ctx, db, name, m, appclient.Options{}); err != nil {
 		return nil, err
 	}
 	return table.Define[Row](name+":"+Table, []string{"shard", "name"})

@@ -20,7 +20,7 @@ type dataSet struct {
 	do      stepFunc
 	// candidates returns the numbers of connections to try for a number of terminals. It is nil for Locus.
 	candidates func(terminals int) []int
-	// report is that of the store, and gets the results.
+	// report is the store's report, to which the data set adds its results.
 	report *tpcc.Report
 }
 
@@ -28,7 +28,8 @@ type dataSet struct {
 type stepFunc func(ctx context.Context, step tpcc.Step, connections int) error
 
 func newDataSet(name string, o tpcc.Options, pids []int, report *tpcc.Report) *dataSet {
-	o.PIDs = append(slices.Clip(pids), os.Getpid()) // this process has the proxies, and its children include the idle stores
+	// The CPU time of this process counts too, because it runs the proxies. Its children include the idle stores.
+	o.PIDs = append(slices.Clip(pids), os.Getpid())
 	o.Log = nil
 	return &dataSet{name: name, session: tpcc.Session{Options: o}, report: report}
 }
@@ -38,10 +39,12 @@ func compareTPCC(ctx context.Context, plan contest.Plan, sets []*dataSet) error 
 	all := func(step tpcc.Step) error {
 		return parallel.Each(ctx, len(sets), func(ctx context.Context, i int) error { return sets[i].do(ctx, step, 1) })
 	}
+
 	plan.Logf("loading the stores")
 	if err := all(tpcc.Populate); err != nil {
 		return err
 	}
+
 	var entries []*contest.Entry
 	for _, d := range sets {
 		entries = append(entries, lists.Map(d.session.Options.Rows, d.entry)...)
@@ -49,8 +52,9 @@ func compareTPCC(ctx context.Context, plan contest.Plan, sets []*dataSet) error 
 	if err := plan.Run(ctx, entries); err != nil {
 		return err
 	}
+
 	plan.Logf("checking the consistency conditions")
-	err := all(tpcc.Check)
+	err := all(tpcc.Check) // the violations are reported even if a check fails
 	for _, d := range sets {
 		d.report.Violations = append(d.report.Violations, d.session.Report.Violations...)
 	}
@@ -65,6 +69,7 @@ func (d *dataSet) entry(row tpcc.Row) *contest.Entry {
 	}
 	at := len(d.report.Results)
 	d.report.Results = append(d.report.Results, tpcc.Result{Row: row})
+
 	var rounds []tpcc.Result
 	e.Measure = func(ctx context.Context, t contest.Turn) (float64, error) {
 		o := &d.session.Options
@@ -74,6 +79,7 @@ func (d *dataSet) entry(row tpcc.Row) *contest.Entry {
 		if err := d.do(ctx, tpcc.Measure, t.Connections); err != nil {
 			return 0, err
 		}
+
 		result := d.session.Report.Results[0]
 		d.session.Report.Results = nil
 		result.Connections = t.Connections
@@ -88,15 +94,18 @@ func (d *dataSet) entry(row tpcc.Row) *contest.Entry {
 
 // combine returns the round with the median rate, with the rates and failures of all rounds.
 func combine(rounds []tpcc.Result) tpcc.Result {
-	byRate := slices.SortedFunc(slices.Values(rounds), func(a, b tpcc.Result) int { return cmp.Compare(a.All.Rate, b.All.Rate) })
-	all := byRate[(len(rounds)-1)/2]
-	all.Rates = nil
-	all.Errors = nil
-	all.All.Failed = 0
+	byRate := slices.SortedFunc(slices.Values(rounds), func(a, b tpcc.Result) int {
+		return cmp.Compare(a.All.Rate, b.All.Rate)
+	})
+	median := byRate[(len(rounds)-1)/2]
+
+	median.Rates = nil
+	median.Errors = nil
+	median.All.Failed = 0
 	for _, r := range rounds {
-		all.Rates = append(all.Rates, r.All.Rate)
-		all.Errors = append(all.Errors, r.Errors...)
-		all.All.Failed += r.All.Failed
+		median.Rates = append(median.Rates, r.All.Rate)
+		median.Errors = append(median.Errors, r.Errors...)
+		median.All.Failed += r.All.Failed
 	}
-	return all
+	return median
 }

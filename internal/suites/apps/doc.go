@@ -1,3 +1,3 @@
-// Package apps tests apps on clusters: their deploys, tables, queues, calls and permissions. The tests need the build tag
-// "integration", and share fixture_test.go.
+// Package apps tests apps on clusters: their deploys, tables, queues, calls and permissions. The tests need the build
+// tag "integration", and share fixture_test.go.
 package apps

@@ -27,10 +27,13 @@ func Module(t testing.TB, dir string) []byte {
 	if modules[dir] == nil {
 		pkg := "github.com/locuskv/locus/" + dir
 		file := filepath.Join(t.TempDir(), "guest.wasm")
+
 		// A cached result of "go test" depends only on the files and directories that the test process itself opens.
+		// Reading the guest's source directories makes a change in them invalidate that result.
 		for source := range strings.Lines(goCommand(t, "list", "-deps", "-f={{if .Module}}{{.Dir}}{{end}}", pkg)) {
 			_, _ = os.ReadDir(strings.TrimSpace(source))
 		}
+
 		goCommand(t, "build", "-buildmode=c-shared", "-trimpath", "-ldflags=-s -w -buildid=", "-o", file, pkg)
 		module, err := os.ReadFile(file)
 		require.NoError(t, err)
