@@ -211,8 +211,8 @@ func (h *appendHistory) count(i int) {
 	}
 }
 
-// keyView is what one transaction has done with one key so far.
-type keyView struct {
+// keyUse is what one transaction has done with one key so far.
+type keyUse struct {
 	own   []uint64
 	found []uint64 // what it read, without its own appends
 	read  int      // 1 + the index of its entry in list.reads; 0: it has not read the key
@@ -220,29 +220,30 @@ type keyView struct {
 
 // collect checks that the reads of a transaction agree with its own steps, and records the first of each key.
 func (h *appendHistory) collect(i int) error {
-	views := make(map[string]keyView)
+	uses := make(map[string]keyUse)
 	for _, s := range h.ts[i].Steps {
-		l, v := h.list(s.Key), views[s.Key]
-		n := len(s.List) - len(v.own)
+		l := h.list(s.Key)
+		use := uses[s.Key]
+		n := len(s.List) - len(use.own)
 		switch {
 		case s.Append != 0:
-			v.own = append(v.own, s.Append)
-		case n < 0 || !slices.Equal(s.List[n:], v.own):
+			use.own = append(use.own, s.Append)
+		case n < 0 || !slices.Equal(s.List[n:], use.own):
 			return h.anomaly(InternalInconsistency, s.Key, []int{i}, "T%d appended %s to %q, and then read %s",
-				i, formatList(v.own), s.Key, formatList(s.List))
-		case v.read == 0:
+				i, formatList(use.own), s.Key, formatList(s.List))
+		case use.read == 0:
 			if err := h.observe(i, l, s.List[:n]); err != nil {
 				return err
 			}
-			v.found, v.read = s.List[:n], len(l.reads)
-		case !slices.Equal(s.List[:n], v.found):
+			use.found, use.read = s.List[:n], len(l.reads)
+		case !slices.Equal(s.List[:n], use.found):
 			return h.anomaly(InternalInconsistency, s.Key, []int{i}, "apart from its own appends, T%d read %q as %s, and then as %s",
-				i, s.Key, formatList(v.found), formatList(s.List[:n]))
+				i, s.Key, formatList(use.found), formatList(s.List[:n]))
 		}
-		if v.read > 0 && len(v.own) > 0 {
-			l.reads[v.read-1].own = h.appends[v.own[0]]
+		if use.read > 0 && len(use.own) > 0 {
+			l.reads[use.read-1].own = h.appends[use.own[0]]
 		}
-		views[s.Key] = v
+		uses[s.Key] = use
 	}
 	return nil
 }
