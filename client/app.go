@@ -15,8 +15,9 @@ type App struct {
 	name string
 }
 
-// App returns a target for Func.Call, Func.Later and Func.Subscribe, without any I/O. The function has its name within the
-// app, such as "reserve", and its home follows from its argument. Calling "tickets:reserve" on the *DB is the same.
+// App returns a target for Func.Call, Func.Later and Func.Subscribe, without any I/O. With this target, a function is
+// named as it is within the app, such as "reserve", and its home follows from its argument. Calling "tickets:reserve"
+// on the *DB has the same effect.
 func (db *DB) App(name string) App { return App{db, name} }
 
 func (a App) target() (*DB, *Keyspace, []byte) { return a.db, nil, nil }
@@ -32,23 +33,29 @@ type appFunction struct {
 // homeRule says where an appFunction runs.
 type homeRule struct {
 	partition tables.Field
-	pure      bool // it has no home
+	pure      bool // a pure function has no home
 }
 
-// withHome calls send with the full name of a function and its target, which for an app's function is the home that the
-// argument names. Nodes refuse any other home before they run anything, so a cached rule is good until a call is refused.
-func withHome(ctx context.Context, t Target, f appFunction, argument []byte, send func(function string, t Target) error) error {
+// withHome calls send with the full name of a function and its target. For a function of an app, that target is the
+// home that the argument names. Nodes refuse any other home before they run anything, so a cached rule can be used
+// until a call is refused.
+func withHome(
+	ctx context.Context, t Target, f appFunction, argument []byte, send func(function string, t Target) error,
+) error {
 	if noTarget(t) {
 		return send(f.name, t)
 	}
 	if a, ok := t.(interface{ fullName(string) string }); ok {
 		f.name = a.fullName(f.name)
 	}
+
+	// Only a valid call of an app's function needs a home, and only if the caller has not chosen a key or a home.
 	db, ks, _ := t.target()
 	app, _, inApp := appfmt.Split(f.name)
 	if !inApp || db == nil || ks != nil || checkFunction(f.name) != nil {
 		return send(f.name, t)
 	}
+
 	try := func(rule homeRule) error {
 		if rule.pure {
 			return send(f.name, db)
@@ -59,35 +66,45 @@ func withHome(ctx context.Context, t Target, f appFunction, argument []byte, sen
 		}
 		return send(f.name, Home{db.Keyspace(app), home})
 	}
+
+	// Try the cached rule first. Any outcome other than a refusal is final.
 	var refusal error
-	cached, ok := db.homeRules.Load(f)
-	if ok {
-		switch refusal = try(cached.(homeRule)); refusal.(type) { // an *AmbiguousError that wraps a refusal is not one
+	cached, wasCached := db.homeRules.Load(f)
+	if wasCached {
+		refusal = try(cached.(homeRule))
+		switch refusal.(type) { // not errors.As, because an *AmbiguousError that wraps a refusal must not be retried
 		case *InvalidArgumentError, *DeniedError:
 		default:
 			return refusal
 		}
 	}
+
+	// The rule is unknown or may be outdated. A refusal stands unless the lookup finds a different rule.
 	rule, err := db.lookUpHomeRule(ctx, f)
-	switch {
-	case ok && (err != nil || cached == rule):
+	refusalStands := wasCached && (err != nil || cached == rule)
+	if refusalStands {
 		return refusal
-	case err != nil:
+	}
+	if err != nil {
 		return err
 	}
 	db.homeRules.Store(f, rule)
 	return try(rule)
 }
 
+// lookUpHomeRule asks the cluster where a function runs. It also records whether the function is a view.
 func (db *DB) lookUpHomeRule(ctx context.Context, f appFunction) (rule homeRule, _ error) {
 	m, err := call(ctx, db, true, rpc(service.ListFunctions, &locuspb.ListFunctionsRequest{Name: f.name}))
 	if err != nil {
 		return rule, public(err, nil)
 	}
-	for _, i := range m.Functions {
-		if i.Name == f.name && (i.Version == f.version || f.version == 0 && i.Active) {
-			db.noteReadOnly(f, i.Kind == "view")
-			rule.pure, err = i.Kind == "pure", rule.partition.UnmarshalText([]byte(i.Partition))
+
+	for _, info := range m.Functions {
+		isWantedVersion := info.Version == f.version || f.version == 0 && info.Active
+		if info.Name == f.name && isWantedVersion {
+			db.noteReadOnly(f, info.Kind == "view")
+			rule.pure = info.Kind == "pure"
+			err = rule.partition.UnmarshalText([]byte(info.Partition))
 			return rule, err
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 )
 
-// ReadOnly refuses a function that may write, with an *InvalidArgumentError. The call then has no effect, so its error is
-// never an *AmbiguousError. Nodes of earlier releases do not check the function.
+// ReadOnly makes a call fail with an *InvalidArgumentError if the function may write. A call with this option has no
+// effect, so its error is never an *AmbiguousError. Nodes of earlier releases do not check the function.
 //
-// A DB calls the views of apps in this way by itself, and any other function once a node has reported that it cannot
-// write. If a later version can, the DB repeats the refused call without the option.
+// A DB adds this option by itself for the views of apps, and for any other function once a node has reported that the
+// function cannot write. If a later version of the function can write, the DB repeats the refused call without it.
 func ReadOnly() CallOption { return callOptionFunc(func(o *callOptions) { o.readOnly = true }) }
 
 // noteReadOnly records whether a function is known not to write.
@@ -34,7 +34,7 @@ func callOf(req *locuspb.Request) *locuspb.CallRequest {
 	return cmp.Or(req.GetCall(), req.GetProcedure(), req.GetTransact().GetCall())
 }
 
-// hasNoEffect reports whether a request is a call that cannot write, whatever becomes of it.
+// hasNoEffect reports whether a request is a call that cannot write, whether it succeeds or fails.
 func hasNoEffect(req *locuspb.Request) bool {
 	c := callOf(req)
 	return c != nil && (c.ReadOnly || c.DryRun || len(c.Key) == 0)

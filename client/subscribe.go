@@ -18,76 +18,103 @@ import (
 )
 
 // Subscribe yields the result of a view, and again whenever it changes, until the loop is left or ctx ends. The target
-// is a *DB, a Home or an App. The first result reflects every write that was acknowledged before the loop began. Results never go
-// back in time, and no two in a row are equal. A slow loop skips to the newest result.
+// is a *DB, a Home or an App. The first result reflects every write that was acknowledged before the loop began.
+// Results never go back in time, and no two in a row are equal. A slow loop skips to the newest result.
 //
 // If the view fails on some state of the data, for example with *FunctionError or because one of its keyspaces is
-// missing, that error is yielded like a result, and the subscription continues if the loop does. Any other error is the
-// last thing that is yielded: that of ctx, a lost permission, a removed function, a home whose keyspace was dropped,
-// *ClusterReplacedError or *EndedError.
+// missing, that error is yielded like a result, and the subscription continues if the loop does. Any other error is
+// yielded and ends the subscription: the error of ctx, a lost permission, a removed function, a home whose keyspace
+// was dropped, *ClusterReplacedError or *EndedError.
 //
-// Subscribe waits for the first result for Options.Timeout at most. After that, it moves to another node when its own
+// Subscribe waits at most Options.Timeout for the first result. After that, it moves to another node when its own
 // fails, and waits for an unavailable cluster as long as it takes. It needs cluster version 17.
 func (f Func[In, Out]) Subscribe(ctx context.Context, t Target, in In) iter.Seq2[Result[Out], error] {
 	return func(yield func(Result[Out], error) bool) {
 		argument, err := encode(f.o.codec, in)
-		if err == nil {
-			call := &locuspb.CallRequest{Function: f.name, Version: f.o.version, Argument: argument, Codec: wireCodecs[f.o.codec]}
-			err = raw{}.Subscribe(ctx, t, &locuspb.SubscribeRequest{Call: call, After: uint64(tokenOf(ctx))}, nil, func(m *locuspb.SubscribeResponse) bool {
-				r := Result[Out]{Timestamp: Timestamp(m.Timestamp), Fuel: m.Result.GetFuel(), Version: m.Result.GetVersion()}
-				err := public(api.FromProto(m.Error), nil)
-				if err == nil {
-					r.Value, err = decode[Out](f.o.codec, m.Result.GetResult())
-				}
-				return yield(r, err)
-			})
+		if err != nil {
+			yield(Result[Out]{}, err)
+			return
 		}
+
+		call := &locuspb.CallRequest{
+			Function: f.name,
+			Version:  f.o.version,
+			Argument: argument,
+			Codec:    wireCodecs[f.o.codec],
+		}
+		req := &locuspb.SubscribeRequest{Call: call, After: uint64(tokenOf(ctx))}
+		err = raw{}.Subscribe(ctx, t, req, nil, func(m *locuspb.SubscribeResponse) bool {
+			r := Result[Out]{
+				Timestamp: Timestamp(m.Timestamp),
+				Fuel:      m.Result.GetFuel(),
+				Version:   m.Result.GetVersion(),
+			}
+			err := public(api.FromProto(m.Error), nil)
+			if err == nil {
+				r.Value, err = decode[Out](f.o.codec, m.Result.GetResult())
+			}
+			return yield(r, err)
+		})
 		if err != nil {
 			yield(Result[Out]{}, err)
 		}
 	}
 }
 
-// Subscribe passes the states of a view to take until that returns false, or returns why the subscription has ended. It
-// modifies req. If the first state has the digest of req, it has neither result nor error. After the first state, take
-// also gets nil at each tick.
-func (raw) Subscribe(ctx context.Context, t Target, req *locuspb.SubscribeRequest, tick <-chan time.Time, take func(*locuspb.SubscribeResponse) bool) error {
+// Subscribe passes each state of a view, which is a result or an error, to take. It returns nil once take returns
+// false, and otherwise the error that has ended the subscription. It modifies req.
+//
+// If the digest of the first state equals req.Digest, that state has neither a result nor an error. After the first
+// state, take is also called with nil at each tick.
+func (raw) Subscribe(
+	ctx context.Context, t Target, req *locuspb.SubscribeRequest,
+	tick <-chan time.Time, take func(*locuspb.SubscribeResponse) bool,
+) error {
 	s := &subscription{req: req, newest: make(chan *locuspb.SubscribeResponse, 1)}
 	if !noTarget(t) {
 		s.db, s.ks, s.home = t.target()
 	}
-	if s.db == nil || s.ks != nil && (!isHome(t) || checkKey(s.home) != nil) {
-		return &InvalidArgumentError{Reason: "a subscription needs a valid home or, in Go, the *DB as its target; it takes no key"}
+	invalidHome := s.ks != nil && (!isHome(t) || checkKey(s.home) != nil)
+	if s.db == nil || invalidHome {
+		return &InvalidArgumentError{
+			Reason: "a subscription needs a valid home or, in Go, the *DB as its target; it takes no key",
+		}
 	}
-	if err := cmp.Or(checkFunction(req.Call.Function), checkArgument(req.Call.Function, req.Call.Argument)); err != nil {
+	call := req.Call
+	if err := cmp.Or(checkFunction(call.Function), checkArgument(call.Function, call.Argument)); err != nil {
 		return err
 	}
-	// Another goroutine receives, or gRPC would buffer megabytes of outdated states for a slow reader.
+
+	// A separate goroutine receives the states. Otherwise gRPC would buffer megabytes of outdated states for a slow
+	// reader.
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	var receiver sync.WaitGroup
 	receiver.Go(func() {
-		ended <- withHome(ctx, t, appFunction{req.Call.Function, req.Call.Version}, req.Call.Argument, func(name string, t Target) error {
-			req.Call.Function = name
+		function := appFunction{call.Function, call.Version}
+		ended <- withHome(ctx, t, function, call.Argument, func(name string, t Target) error {
+			call.Function = name
 			_, s.ks, s.home = t.target()
 			return s.run(ctx)
 		})
 	})
 	defer receiver.Wait()
 	defer cancel()
-	for last := []byte(nil); ; {
+
+	var lastDigest []byte // nil until the first state has arrived
+	for {
 		select {
 		case err := <-ended:
 			return err
 		case <-tick:
-			if last != nil && !take(nil) {
+			if lastDigest != nil && !take(nil) {
 				return nil
 			}
 		case m := <-s.newest:
-			if !bytes.Equal(m.Digest, last) && !take(m) {
+			if !bytes.Equal(m.Digest, lastDigest) && !take(m) {
 				return nil
 			}
-			last = m.Digest
+			lastDigest = m.Digest
 		}
 	}
 }
@@ -97,12 +124,13 @@ type subscription struct {
 	db     *DB
 	ks     *Keyspace // of the home; nil if there is none
 	home   []byte
-	req    *locuspb.SubscribeRequest       // it continues after the newest state
-	newest chan *locuspb.SubscribeResponse // of capacity 1
-	begun  bool
+	req    *locuspb.SubscribeRequest       // is updated with each state, so that a new stream resumes after it
+	newest chan *locuspb.SubscribeResponse // holds the one state that the reader has not taken yet
+	begun  bool                            // the first state has arrived
 }
 
-// run returns the error that ends the subscription.
+// run receives states, and reconnects after a retryable failure once the first state has arrived. It returns the error
+// that ends the subscription.
 func (s *subscription) run(ctx context.Context) error {
 	for {
 		var err error
@@ -114,6 +142,7 @@ func (s *subscription) run(ctx context.Context) error {
 				return public(s.receive(ctx), s.ks)
 			})
 		}
+
 		if why := s.db.interrupted(ctx); why != nil {
 			return why
 		}
@@ -124,33 +153,40 @@ func (s *subscription) run(ctx context.Context) error {
 	}
 }
 
-// receive finds a node that sends a first state, and receives from it until the stream fails. The pings of gRPC find a
-// node that has become silent.
+// receive finds a node that sends a first state, and receives from it until the stream fails. The keepalive pings of
+// gRPC detect a node that has become silent.
 func (s *subscription) receive(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	opening, opened := context.WithTimeout(ctx, min(s.db.o.Timeout, unlimited))
 	defer opened()
-	patient := false // only the first attempt that takes long is given up, because the view itself may be slow
-	stream, err := callNew(opening, s.db, "subscriptions", func(attempt context.Context, c service) (locuspb.Locus_SubscribeClient, error) {
+
+	// Only the first attempt that times out is abandoned. The view itself may be slow, so later attempts may take all
+	// the time that is left.
+	patient := false
+	open := func(attempt context.Context, c service) (locuspb.Locus_SubscribeClient, error) {
 		if patient {
 			attempt = opening
 		}
-		life, abandon := context.WithCancel(ctx) // the stream outlives the attempt
-		keep := context.AfterFunc(attempt, abandon)
-		stream, err := c.Subscribe(life, s.req)
+
+		// The stream must outlive the attempt, so the attempt cancels it only until the first state has arrived.
+		streamCtx, abandon := context.WithCancel(ctx)
+		detach := context.AfterFunc(attempt, abandon)
+		stream, err := c.Subscribe(streamCtx, s.req)
 		if err == nil {
 			err = s.next(stream)
 		}
-		if !keep() {
+		if !detach() { // the attempt has already ended and abandoned the stream
 			patient = true
 			err = &UnavailableError{Reason: "the node has sent no result in time"}
 		}
 		return stream, err
-	})
+	}
+	stream, err := callNew(opening, s.db, "subscriptions", open)
 	if err != nil {
 		return err
 	}
+
 	for err == nil {
 		err = s.next(stream)
 	}
@@ -160,9 +196,14 @@ func (s *subscription) receive(ctx context.Context) error {
 // next receives a state, and replaces the one that the reader has not taken.
 func (s *subscription) next(stream locuspb.Locus_SubscribeClient) error {
 	m, err := stream.Recv()
-	if err != nil || s.begun && m.Result == nil && m.Error == nil {
+	if err != nil {
 		return err
 	}
+	unchanged := m.Result == nil && m.Error == nil
+	if s.begun && unchanged {
+		return nil
+	}
+
 	s.req.After = m.Timestamp
 	s.req.Digest = m.Digest
 	s.begun = true

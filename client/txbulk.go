@@ -16,7 +16,7 @@ const scansAtOnce = 256
 // spanID is a span of global keys as the key of a map.
 type spanID struct{ start, end string }
 
-// AssumeAbsent records reads that the run has not made.
+// AssumeAbsent records the keys as read and absent, without reading them.
 //
 // Rule T50: An assumed or prefetched read is validated like any other.
 // It joins the read set, so a wrong assumption is a conflict. A run that commits nothing checks its reads even if this
@@ -29,12 +29,19 @@ func (p portableTx) AssumeAbsent(keys ...txn.Key) error {
 	tx := p.tx
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
+
 	tx.mustCheck = true
 	for _, k := range keys {
 		global, err := tx.encode(p.key(k.Keyspace, k.Key))
-		if _, read := tx.got[string(global)]; err == nil && !read {
-			tx.got[string(global)], err = Item{}, tx.count(global)
+		if err != nil {
+			return tx.readFailed(err)
 		}
+		if _, read := tx.got[string(global)]; read {
+			continue
+		}
+
+		err = tx.count(global)
+		tx.got[string(global)] = Item{} // the key joins the read set even if it exceeds a limit
 		if err != nil {
 			return tx.readFailed(err)
 		}
@@ -42,11 +49,13 @@ func (p portableTx) AssumeAbsent(keys ...txn.Key) error {
 	return nil
 }
 
-// PrefetchSpans ignores errors, because the scan of a span that it has left out reports them.
+// PrefetchSpans ignores errors. It leaves out a span that it cannot read, so the later scan of that span reports them.
 func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
 	tx := p.tx
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
+
+	// Only a span with at most one record is kept, so a limit of two records is enough to decide.
 	spans := make([]spanID, len(prefixes))
 	found := make([][]Item, len(prefixes))
 	scans, ctx := errgroup.WithContext(tx.ctx)
@@ -73,10 +82,11 @@ func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
 		})
 	}
 	_ = scans.Wait()
+
 	tx.prefetched = make(map[spanID][]Item, len(spans))
 	tx.mustCheck = true
 	for i, span := range spans {
-		tx.prefetched[span] = found[i] // no scan has the zero spanID
+		tx.prefetched[span] = found[i] // a span that was left out has the zero spanID, which no scan looks up
 	}
 }
 

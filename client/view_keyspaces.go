@@ -13,23 +13,27 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
-// View is DB.ViewAvailable for a function that reads only some keyspaces. While their ranges answer, it asks no others.
-// It returns the snapshot's timestamp also if f fails. If a read finds that a keyspace has been replaced, f runs again,
-// because the timestamp is fresh only for its predecessor.
+// View is DB.ViewAvailable for a function that reads only some keyspaces. As long as the ranges of those keyspaces
+// answer, it asks no other ranges. It returns the snapshot's timestamp even if f fails. If a read finds that a keyspace
+// has been replaced, f runs again, because the timestamp is fresh only for the keyspace that was replaced.
 func (r raw) View(ctx context.Context, o rawclient.ViewOptions, f func(*ReadTx) error) (at Timestamp, err error) {
 	asked := make([]keys.Layout, len(o.Keyspaces))
 	_, err = r.db.view(ctx, f, func(tx *ReadTx) (err error) {
 		if o.Read != nil {
 			tx.observer = &readObserver{o.Read}
 		}
-		if at = r.db.freshOfKeyspaces(tx.ctx, o.Keyspaces, asked); at == 0 {
+		at = r.db.freshOfKeyspaces(tx.ctx, o.Keyspaces, asked)
+		if at == 0 {
 			at, *tx.unavailable, err = r.db.freshOfAvailable(tx.ctx)
 		}
 		tx.at = at
 		return err
 	})
+
 	for i, name := range o.Keyspaces {
-		if l := r.db.Keyspace(name).layout.Load(); l != nil && asked[i].ID != 0 && asked[i].ID != l.ID {
+		current := r.db.Keyspace(name).layout.Load()
+		replaced := current != nil && asked[i].ID != 0 && asked[i].ID != current.ID
+		if replaced {
 			return r.View(ctx, o, f)
 		}
 	}
@@ -41,19 +45,22 @@ func (raw) Fork(tx *ReadTx) *ReadTx {
 	return &ReadTx{ctx: tx.ctx, db: tx.db, at: tx.at, unavailable: tx.unavailable, observer: tx.observer}
 }
 
-// freshOfKeyspaces returns a fresh timestamp of some keyspaces, or 0 if their leaseholders cannot give one within a second.
-// It stores their layouts in asked.
+// freshOfKeyspaces returns a timestamp that is fresh for the named keyspaces, and stores their layouts in asked. It
+// returns 0 if a name is a prefix with "*", if none of the keyspaces exists, or if their leaseholders cannot give a
+// timestamp within a second.
 func (db *DB) freshOfKeyspaces(ctx context.Context, names []string, asked []keys.Layout) Timestamp {
 	if len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "*") }) {
 		return 0
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, coverage.CommitWithin)
 	defer cancel()
 	each := make([]Timestamp, len(names))
 	err := parallel.All(len(names), func(i int) (err error) {
 		err = db.Keyspace(names[i]).withLayout(ctx, func(l *keys.Layout) (err error) {
 			asked[i] = *l
-			each[i], err = db.freshForScan(ctx, l.All(), len(db.tilesOf(ctx, []keys.Span{l.All()})))
+			tiles := db.tilesOf(ctx, []keys.Span{l.All()})
+			each[i], err = db.freshForScan(ctx, l.All(), len(tiles))
 			return err
 		})
 		if isKeyspaceNotFound(err) {
@@ -84,13 +91,11 @@ func (o *readObserver) got(l *keys.Layout, wanted [][]byte, items []Item) {
 }
 
 // scanned passes on the items of a scan, and then reports the part of its span that they cover.
-func (o *readObserver) scanned(ctx context.Context, span Span, options readOptions, items iter.Seq2[Item, error]) iter.Seq2[Item, error] {
+func (o *readObserver) scanned(
+	ctx context.Context, span Span, options readOptions, items iter.Seq2[Item, error],
+) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		var (
-			covered keys.Span
-			expires Timestamp
-			count   uint64
-		)
+		var covered keys.Span
 		l, err := span.ks.resolveAgain(ctx, nil)
 		if err == nil {
 			covered, err = span.in(l)
@@ -99,19 +104,25 @@ func (o *readObserver) scanned(ctx context.Context, span Span, options readOptio
 			yield(Item{}, public(err, span.ks))
 			return
 		}
+
+		var expires Timestamp // the earliest expiry among the items, or 0
+		var count uint64
 		for item, err := range items {
 			if err != nil {
 				yield(item, err)
 				break
 			}
-			if item.Expires != 0 && (expires == 0 || item.Expires < expires) {
+			expiresFirst := item.Expires != 0 && (expires == 0 || item.Expires < expires)
+			if expiresFirst {
 				expires = item.Expires
 			}
-			last := l.Encode(item.Key) // the loop may modify the item
+			last := l.Encode(item.Key) // before the yield, because the caller may modify the item
 			count++
 			if yield(item, nil) && count != options.limit {
 				continue
 			}
+
+			// The scan has stopped early, so it covers the span only as far as this item.
 			if options.reverse {
 				covered.Start = last
 			} else {

@@ -28,15 +28,20 @@ func (w *Watcher) currentTypes(ctx context.Context, span keys.Span, where string
 	return done.Response.GetChanges().GetTypes(), done.Err
 }
 
-// warnOfOtherTypes warns if a resumed watch may select other records than a query with its condition.
+// warnOfOtherTypes warns if the table's declared types differ from those with which a resumed watch began. The watch
+// may then select different records than a query with the same condition.
 func (w *Watcher) warnOfOtherTypes(ctx context.Context, span keys.Span, where string, warn OnWarning) {
 	ctx, cancel := context.WithTimeout(ctx, typesPatience)
 	defer cancel()
-	if current, err := w.currentTypes(ctx, span, where); err == nil && !maps.Equal(w.types, current) {
-		warn.report("watch of "+w.ks.Name(), fmt.Sprintf("the condition keeps the declared types with which it began (%s); "+
-			"to use the table's current ones (%s), clear any copy of the records and start a new watch or sink",
-			typesText(w.types), typesText(current)))
+	current, err := w.currentTypes(ctx, span, where)
+	if err != nil || maps.Equal(w.types, current) {
+		return
 	}
+
+	warn.report("watch of "+w.ks.Name(), fmt.Sprintf(
+		"the condition keeps the declared types with which it began (%s); "+
+			"to use the table's current ones (%s), clear any copy of the records and start a new watch or sink",
+		typesText(w.types), typesText(current)))
 }
 
 func typesText(types map[string]string) string {

@@ -14,11 +14,11 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// declared is the type that a table gives to the values of an expression, as in tables.Field. It is empty if they have
-// none, and for strings and booleans, which have only one spelling.
+// declared is the type that a table gives to the values of an expression, as in tables.Field. It is empty if they
+// have none, and for strings and booleans, which have only one spelling.
 //
-// Expressions always yield values as they are stored. Whatever compares, sorts or groups them uses their sort keys
-// instead, which are equal and ordered as the entries of an index are.
+// Expressions always yield values as they are stored. Code that compares, sorts or groups values uses their sort keys
+// instead, which have the same equality and order as the entries of an index.
 type declared string
 
 func (t declared) isText() bool { return t == "time" || t == "uuid" || t == "bytes" }
@@ -40,13 +40,19 @@ func (s *schema) declaredOf(e expr) declared {
 	return ""
 }
 
-// declaredOfBoth returns the type of one expression if the other has it too, or is a constant that fits it.
+// declaredOfBoth returns the common type of two expressions: either both have that type, or one has it and the other is
+// a constant that fits it. Otherwise the result is empty.
 func (s *schema) declaredOfBoth(a, b expr) declared {
 	ta := s.declaredOf(a)
 	tb := s.declaredOf(b)
+	if ta == tb {
+		return ta
+	}
+
+	t := cmp.Or(ta, tb)
 	for _, e := range []expr{a, b} {
-		if c, ok := e.(*constantExpr); ta == tb || ok && cmp.Or(ta, tb).fits(c.value) {
-			return cmp.Or(ta, tb)
+		if c, ok := e.(*constantExpr); ok && t.fits(c.value) {
+			return t
 		}
 	}
 	return ""
@@ -60,30 +66,38 @@ func (p *plan) declaredAt(cell int) declared {
 	return p.columnAt(cell).declared
 }
 
-// comparable returns the sort keys of the operands of a comparison. An operand without a type takes that of the other.
+// comparable returns the expressions for the sort keys of a comparison's operands. An operand without a type takes the
+// type of the other.
 func (s *schema) comparable(a, b expr) (expr, expr) {
 	ta := s.declaredOf(a)
 	tb := s.declaredOf(b)
 	t := cmp.Or(ta, tb)
+
+	// With some constants, the operands are compared as they are stored.
 	for _, e := range []expr{a, b} {
-		switch c, ok := e.(*constantExpr); {
-		case !ok:
+		c, ok := e.(*constantExpr)
+		if !ok {
+			continue
+		}
+		switch {
 		case !t.fits(c.value):
 			if t.isText() && len(c.value.text) > 0 && !s.refuses {
-				s.remark("%s is not of the declared type %s, so it is compared with the stored string", c.value.example(), t)
+				s.remark("%s is not of the declared type %s, so it is compared with the stored string",
+					c.value.example(), t)
 			}
 			return a, b
 		case t == "float64" && c.value.isNumeric() && math.Abs(c.value.float()) < 1<<53: // rounding changes nothing
 			return a, b
 		}
 	}
+
 	if ta == "integer" || tb == "integer" { // integers are compared exactly
 		return a, b
 	}
 	return s.sortKeys(t, a), s.sortKeys(cmp.Or(tb, ta), b)
 }
 
-// sortKeys returns the expression for the sort keys of another one. A value that does not fit the type is a mismatch.
+// sortKeys returns an expression that yields the sort keys of e. A value that does not fit the type is a mismatch.
 func (s *schema) sortKeys(t declared, e expr) expr {
 	if t == "" {
 		s.markCompared(e)
@@ -91,7 +105,8 @@ func (s *schema) sortKeys(t declared, e expr) expr {
 	}
 	at := &site{is: "it is not of the declared type " + string(t)}
 	keys := &operation{a: e, of: func(r *evalState, v, _ value) value {
-		if key := t.sortKey(r, v); key.kind != kindNull || v.kind == kindNull {
+		key := t.sortKey(r, v)
+		if key.kind != kindNull || v.kind == kindNull {
 			return key
 		}
 		return r.mismatch(v, at)
@@ -102,15 +117,19 @@ func (s *schema) sortKeys(t declared, e expr) expr {
 	return keys
 }
 
+// fits reports whether a value is null or has a sort key in the type.
 func (t declared) fits(v value) bool {
 	return v.kind == kindNull || t.sortKey(new(evalState), v).kind != kindNull
 }
 
-// sortKey returns null if v does not fit the type. The key of a float is the rounded number. Other keys are packed tuple
-// elements, except for integers below 2^63, which stay as they are and so come before the larger ones.
+// sortKey returns the sort key of v, or null if v does not fit the type. The key of a float is the number, rounded to
+// the type. An integer below 2^63 is its own key, and so comes before the larger ones. All other keys are packed tuple
+// elements.
 func (t declared) sortKey(r *evalState, v value) value {
 	switch {
-	case t == "" || v.kind == kindNull || t == "integer" && v.isNumeric() && len(v.text) == 0:
+	case t == "" || v.kind == kindNull:
+		return v
+	case t == "integer" && v.isNumeric() && len(v.text) == 0: // only a large integer keeps its digits in text
 		return v
 	case t == "float64" && v.isNumeric():
 		return number(v.float())
@@ -119,19 +138,20 @@ func (t declared) sortKey(r *evalState, v value) value {
 	case t == "float32" && v.isNumeric(): // by way of the shortest decimal, so that 0.1 remains 0.1
 		f, _ := strconv.ParseFloat(strconv.FormatFloat(v.float(), 'e', -1, 32), 64)
 		return number(f)
-	case t.isText() == v.isNumeric():
+	case t.isText() == v.isNumeric(): // a number for a text type, or anything else for a numeric type
 		return null
 	}
+
 	element, ok := t.element(r, v)
 	if !ok {
 		return null
 	}
 	from := r.beginText()
-	r.scratch, _ = tuple.Append(r.scratch, element) // it takes the elements of all types
+	r.scratch, _ = tuple.Append(r.scratch, element) // Append accepts the elements of all declared types
 	return r.endText(from)
 }
 
-// element returns the tuple element of a value. Unlike a table, it also takes a time in any form that seconds() reads.
+// element returns the tuple element of a value. Unlike a table, it accepts a time in any form that seconds() reads.
 func (t declared) element(r *evalState, v value) (_ any, ok bool) {
 	switch {
 	case v.kind == kindText && t == "time":
@@ -148,7 +168,7 @@ func (t declared) element(r *evalState, v value) (_ any, ok bool) {
 	return element, err == nil
 }
 
-// canonical returns the value with a sort key, in the one spelling that stands for all.
+// canonical converts a sort key back to a value. Of all the spellings that have this key, it returns the canonical one.
 func (t declared) canonical(key value) value {
 	if t == "" || key.kind != kindText {
 		return key

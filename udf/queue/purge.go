@@ -6,12 +6,13 @@ import (
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
-// rememberDrop is how long the handles that were open at a drop are refused. Outside an app they would otherwise create
-// the queue again, as they do after its keyspace was replaced.
+// rememberDrop is how long a dropped queue keeps refusing the handles that were open when it was dropped. Outside an
+// app, those handles would otherwise create the queue again, as they do after its keyspace was replaced.
 const rememberDrop = 24 * time.Hour
 
-// purge deletes up to sweepJobs jobs in each state, and reports whether there may be more. It deletes all records of a job
-// together, so the queue is valid between two calls, and a worker that holds a deleted job finds that its delivery has ended.
+// purge deletes up to sweepJobs jobs in each state, and reports whether there may be more. It deletes all records of a
+// job together, so the queue is valid between two calls, and a worker that holds a deleted job finds that its delivery
+// has ended.
 func (c *call) purge() (more bool) {
 	jobs := 0
 	remove := func(key []byte, id queuefmt.ID) {
@@ -19,9 +20,11 @@ func (c *call) purge() (more bool) {
 		c.delete(c.keys.Payload(id))
 		jobs++
 	}
-	for ; !c.empty() && jobs < sweepJobs; c.state.Head++ {
+
+	for !c.empty() && jobs < sweepJobs {
 		job, _ := load[queuefmt.Ready](c, c.keys.Position(c.state.Head))
 		remove(c.keys.Position(c.state.Head), job.ID)
+		c.state.Head++
 	}
 	for _, job := range scan[queuefmt.Incoming](c, c.keys.Inbox(), c.keys.Inbox()) {
 		remove(c.keys.Incoming(job.record.ID), job.record.ID)
@@ -39,12 +42,14 @@ func (c *call) purge() (more bool) {
 	return jobs >= sweepJobs
 }
 
-// clear is purge for a queue that does not exist. After the last job it removes the other records.
+// clear is purge for a queue that does not exist, such as a dropped one. After the last job, it deletes the queue's
+// signal. It also deletes the state, except outside an app, where the state expires after rememberDrop.
 func (c *call) clear() (more bool) {
 	if c.purge() {
 		return true
 	}
-	c.stored = c.state // so that run does not write it
+
+	c.stored = c.state // so that run does not write the state again
 	c.delete(c.keys.Signal())
 	if c.keys.InApp() {
 		c.delete(c.keys.State())

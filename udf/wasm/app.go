@@ -31,19 +31,22 @@ func Definition(ctx context.Context, module []byte) (string, error) {
 // Definition returns the JSON with which the module defines an app, or "" if it defines none.
 func (f *Function) Definition() string { return f.entry.App }
 
-// App returns what binds the function to its app, or nil unless it was compiled under a name such as "tickets:reserve".
+// App returns the binding of the function to its app. It is nil unless the function was compiled under a name such as
+// "tickets:reserve".
 func (f *Function) App() *appbind.Binding { return f.app }
 
-// checkArgument refuses an argument in which the guest would not find the partition that the node has checked, for example
-// {"Tenant":"acme"} for the field "tenant". The guest could then use what it shares for a default tenant, or for all.
-// Functions that share nothing are confined whatever they find, and Go ignores case as the node does.
+// checkArgument refuses an argument in which the guest would not find the partition that the node has checked, for
+// example {"Tenant":"acme"} for the field "tenant". The guest could then access its shared tables and counters on
+// behalf of a default tenant, or of all tenants. Two kinds of function need no check: one that shares nothing is
+// confined to the partition whatever it finds, and one that is written in Go ignores case, as the node does.
 func (f *Function) checkArgument(argument []byte) error {
 	if f.app == nil || len(f.app.Shared) == 0 || !f.app.Partition.Misspelled(argument) || f.isGo() {
 		return nil
 	}
 	return &api.FunctionError{
-		Function: f.name, Code: 400, // as from a validator, so that a tenant may see the message
-		Message: fmt.Sprintf("invalid argument: the partition's field must be spelled %q", f.app.Partition.Name),
+		Function: f.name,
+		Code:     400, // the code of a validator's error, so that a tenant may see the message
+		Message:  fmt.Sprintf("invalid argument: the partition's field must be spelled %q", f.app.Partition.Name),
 	}
 }
 
@@ -69,8 +72,12 @@ func (f *Function) bind(entries []shape.Entry) (err error) {
 		_, err = appbind.Bind("", f.entry.Name, entries)
 		return err
 	}
-	if f.app, err = appbind.Bind(app, name, entries); err == nil && f.Kind().HasKeyspaces() {
+
+	if f.app, err = appbind.Bind(app, name, entries); err != nil {
+		return err
+	}
+	if f.Kind().HasKeyspaces() {
 		f.entry.Keyspaces = f.app.Keyspaces(f.Kind())
 	}
-	return err
+	return nil
 }

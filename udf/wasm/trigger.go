@@ -9,9 +9,9 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// callTrigger runs the trigger of an app for a change. If that has replaced an expired row before its removal, the trigger
-// runs for the expiry and then for an insert, as if the removal had come first. Both runs share the transaction, because a
-// trigger's position cannot lie within a change.
+// callTrigger runs the trigger of an app for a change. If the change has replaced a row that had expired but was not
+// yet removed, the trigger runs for the expiry and then, unless the change is a delete, for an insert, as if the
+// removal had come first. Both runs share the transaction, because a trigger's position cannot lie within a change.
 func (f *Function) callTrigger(ctx context.Context, tx txn.Tx, info udf.Info, arg []byte) (udf.Outcome, error) {
 	var write struct {
 		udf.Change
@@ -23,12 +23,17 @@ func (f *Function) callTrigger(ctx context.Context, tx txn.Tx, info udf.Info, ar
 	}
 
 	expiry := udf.Change{
-		Key: write.Key, Deleted: true, Previous: write.Previous, Timestamp: write.Timestamp, Expires: write.PreviousExpired,
-		Retried: write.Retried, Truncated: write.Truncated,
+		Key:       write.Key,
+		Deleted:   true,
+		Previous:  write.Previous,
+		Timestamp: write.Timestamp,
+		Expires:   write.PreviousExpired,
+		Retried:   write.Retried,
+		Truncated: write.Truncated,
 	}
-	other := info
-	other.ID[0] ^= 0xff // functions make unique keys from the ID
-	first, err := f.runProcedure(ctx, tx, other, expiry.AppendJSON(nil))
+	expiryInfo := info
+	expiryInfo.ID[0] ^= 0xff // the two runs need different IDs, because functions make unique keys from the ID
+	first, err := f.runProcedure(ctx, tx, expiryInfo, expiry.AppendJSON(nil))
 	if err != nil || write.Deleted {
 		return first, err
 	}

@@ -18,9 +18,15 @@ export class Events implements AsyncDisposable {
   #closed = false;
 
   /** @internal */
-  constructor(transport: Transport, first: Request, { signal, timeout }: RequestOptions, silence = transport.watchIdleTimeout) {
+  constructor(
+    transport: Transport,
+    first: Request,
+    { signal, timeout }: RequestOptions,
+    silence = transport.watchIdleTimeout,
+  ) {
     this.#unlisten = onAbort([signal], () => this.#stop.abort(signal?.reason));
     if (signal?.aborted) this.#stop.abort(signal.reason);
+
     const request = () => ({ ...first, headers: { ...first.headers, "last-event-id": this.lastID } });
     const read = (attempt: Attempt) => this.#read(attempt, silence);
     this.stream = transport.stream({ request, read, resume: "until closed" }, { signal: this.#stop.signal, timeout });
@@ -57,6 +63,8 @@ export class Events implements AsyncDisposable {
         const colon = line.indexOf(": ");
         if (colon > 0) event[line.slice(0, colon) as keyof Event] = line.slice(colon + 2);
         if (line !== "" || !event.data) continue;
+
+        // An empty line has completed the event.
         if (event.event === "failure") {
           attempt.retryAfter = Number(event.retry ?? 0);
           throw errorOf(JSON.parse(event.data) as ErrorBody);
@@ -64,6 +72,7 @@ export class Events implements AsyncDisposable {
         this.lastID = event.id ?? this.lastID;
         const warning = !this.#started && event.event === "start" && attempt.headers["locus-warning"];
         if (warning) warn(String(warning));
+
         // A repeated "start" is not progress, so a watch that fails right after each one backs off.
         if (event.event !== "start" || !this.#started) yield event;
         this.#started = true;

@@ -6,9 +6,12 @@ import type { ViewOptions } from "./functions.js";
 import { parseJSON } from "./json.js";
 import type { Transport } from "./transport.js";
 
-/** The `timeout` applies to the first result. After that, a subscription waits through outages until it is closed. */
+/** `timeout` applies to the first result. After that, a subscription waits through outages until it is closed. */
 export interface SubscribeOptions extends ViewOptions {
-  /** Is called during the iteration when the view's code has failed, and the loop goes on. Without it, the loop throws. */
+  /**
+   * Is called during the iteration when the view's code has failed, after which the loop goes on. Without this option,
+   * the loop throws the error.
+   */
   onError?: ((error: LocusError) => unknown) | undefined;
 }
 
@@ -22,7 +25,8 @@ export class Subscription<Result> extends Events implements AsyncIterable<Result
 
   /** @internal */
   constructor(transport: Transport, request: Request, options: SubscribeOptions) {
-    super(transport, request, options, transport.watchIdleTimeout / 3); // Its heartbeats are that much more frequent.
+    // The heartbeats of a subscription are three times as frequent as those of a watch.
+    super(transport, request, options, transport.watchIdleTimeout / 3);
     this.#onError = options.onError;
   }
 
@@ -30,12 +34,16 @@ export class Subscription<Result> extends Events implements AsyncIterable<Result
     if (this.#receiving) throw new TypeError("a subscription can have only one loop");
     this.#receiving = this.#receive();
     this.#receiving.catch(() => {}); // The loop throws its error when the consumer asks for the next result.
+
+    let last: Event = {};
     try {
-      for (let last: Event = {}; ; ) {
+      for (;;) {
         await setImmediate(); // A consumer that has blocked the event loop may have left newer results in the socket.
         if (this.#ended) return await this.#receiving;
+
         const { event, data } = this.#latest;
-        if (!data || (event === last.event && data === last.data)) await new Promise<void>((wake) => (this.#wake = wake));
+        const nothingNew = !data || (event === last.event && data === last.data);
+        if (nothingNew) await new Promise<void>((wake) => (this.#wake = wake));
         else if (event === "result") yield parseJSON<Result>(data);
         else if (this.#onError) await this.#onError(errorOf(parseJSON(data)));
         else throw errorOf(parseJSON(data));

@@ -7,7 +7,7 @@ import { type Fields, fields, type ReadOptions, type Timestamp } from "./wire.js
 
 const maxReads = 1000; // of one request
 
-/** A call of a reading method, whose operations are JSON so that the caller may change its arguments afterwards. */
+/** A call of a reading method. Its operations are kept as JSON text, so the caller may change its arguments later. */
 interface Call {
   reads: string[];
   resolve(results: unknown[]): void;
@@ -50,7 +50,10 @@ export class View {
     if (this.#waiting.length > 0) setImmediate(() => void this.#sendWaiting());
   }
 
-  /** Settles calls with one request. If the node refuses it, each call gets its own, so that only those at fault fail. */
+  /**
+   * Settles the calls with one request. If the node refuses that request, each call is sent again in a request of its
+   * own, so that only the calls at fault fail.
+   */
   async #send(calls: Call[]): Promise<void> {
     type Response = { timestamp: Timestamp; results: unknown[] };
     try {

@@ -1,8 +1,8 @@
-// Package mailbox has operations on channels that never wait. A channel of capacity 1 passes a signal, or the newest of
-// some values, to a receiver that may be slow.
+// Package mailbox has channel operations that never block. With them, a channel of capacity 1 passes a signal, or the
+// newest of a series of values, to a receiver that may be slow.
 package mailbox
 
-// Put replaces the value in a channel, and never waits. REQUIRES: nobody else sends at the same time.
+// Put replaces the value in a channel, and never waits. REQUIRES: no other goroutine sends at the same time.
 func Put[T any](c chan T, value T) {
 	Clear(c)
 	c <- value

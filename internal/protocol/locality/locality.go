@@ -1,7 +1,7 @@
 // Package locality says where a node is, and where the rules of a keyspace want its replicas and leases.
 //
-// A region is a group of zones, and a zone is a group of nodes that fail together. Zones of the same name in two regions
-// are different failure domains, but a rule that names the zone accepts both.
+// A region is a group of zones, and a zone is a group of nodes that fail together. Zones of the same name in two
+// regions are different failure domains, but a rule that names the zone accepts both.
 package locality
 
 import (
@@ -20,9 +20,11 @@ type Place struct{ Region, Zone string }
 // PlaceOf returns the place of a node, which may be nil.
 func PlaceOf(n *locuspb.NodeInfo) Place { return Place{n.GetRegion(), n.GetZone()} }
 
-// Contains says whether a node's place has the labels that p has. The zero Place contains all.
+// Contains reports whether a node's place has all the labels that p has. The zero Place contains every place.
 func (p Place) Contains(node Place) bool {
-	return (p.Region == "" || p.Region == node.Region) && (p.Zone == "" || p.Zone == node.Zone)
+	inRegion := p.Region == "" || p.Region == node.Region
+	inZone := p.Zone == "" || p.Zone == node.Zone
+	return inRegion && inZone
 }
 
 // String returns a phrase such as "zone a of region eu", which is empty for the zero Place.
@@ -69,7 +71,9 @@ func (r Rules) IsZero() bool {
 
 // Allows says whether the rules want replicas in a place.
 func (r Rules) Allows(p Place) bool {
-	return (len(r.Regions) == 0 || slices.Contains(r.Regions, p.Region)) && (len(r.Zones) == 0 || slices.Contains(r.Zones, p.Zone))
+	inRegions := len(r.Regions) == 0 || slices.Contains(r.Regions, p.Region)
+	inZones := len(r.Zones) == 0 || slices.Contains(r.Zones, p.Zone)
+	return inRegions && inZones
 }
 
 // Where returns a phrase for the allowed places, such as "region eu or us", which is empty if all are allowed.
@@ -77,7 +81,7 @@ func (r Rules) Where() string {
 	return Place{strings.Join(r.Regions, " or "), strings.Join(r.Zones, " or ")}.String()
 }
 
-// Apply replaces the rules of a keyspace. Its lists are sorted copies without duplicates.
+// Apply replaces the rules of a keyspace with r. The keyspace gets sorted copies of the lists, without duplicates.
 func (r Rules) Apply(ks *locuspb.Keyspace) {
 	ks.Regions = slices.Compact(slices.Sorted(slices.Values(r.Regions)))
 	ks.Zones = slices.Compact(slices.Sorted(slices.Values(r.Zones)))
@@ -91,11 +95,12 @@ func (r Rules) Equal(o Rules) bool {
 	return r.Where() == o.Where() && r.Lease == o.Lease && r.Strict == o.Strict
 }
 
-// Loosens says whether old is a strict binding, and r is not the same binding.
+// Loosens says whether old is strict, and r either is not strict or allows a different set of places.
 func (r Rules) Loosens(old Rules) bool { return old.Strict && (!r.Strict || r.Where() != old.Where()) }
 
-// BeingPlaced says whether a new keyspace is still moving to where its rules want it. It is empty and has no history yet
-// (rule L45). A keyspace whose creation is repeated by a recovery has data, and no CreatedBy.
+// BeingPlaced says whether a new keyspace is still moving to the places that its rules name. Such a keyspace is empty
+// and has no history, because it takes no writes until its creation has ended (rule L45). The exception is a keyspace
+// whose creation a recovery repeats: it has data, and is recognized by having no CreatedBy.
 func BeingPlaced(ks *locuspb.Keyspace) bool {
 	return ks.GetCreating() && ks.CreatedBy != 0 && !RulesOf(ks).IsZero()
 }

@@ -1,5 +1,5 @@
-// Package nullparam keeps a parameter that is null by accident from selecting the records of a change. With null,
-// "id != $keep" is true of every record.
+// Package nullparam prevents a parameter that is null by accident from selecting the records that an operation changes.
+// For example, if $keep is null, "id != $keep" is true of every record.
 //
 // A client replaces parameters by literals before it knows what the condition is for, and queries and watches accept
 // any null. So the client adds Mark's comment to the condition, and each operation that changes data calls Check.
@@ -25,7 +25,7 @@ var (
 // otherwise "". Null is intended in "x == $p" unless that is negated, and anywhere in a condition that has
 // "$p == null", "$p != null" or "$p ?? x".
 //
-// nulls has the parameters that are null, with their "$". Mark may remove some from it.
+// nulls is true for the parameters that are null, whose names include the "$". Mark may delete entries from it.
 func Mark(tokens []string, nulls map[string]bool) string {
 	var doubtful []string
 	depth := 0
@@ -56,6 +56,7 @@ func Mark(tokens []string, nulls map[string]bool) string {
 		}
 	}
 
+	// A null test anywhere in the condition, even after the doubtful use, has removed its parameter from nulls.
 	for _, name := range doubtful {
 		if nulls[name] {
 			return " /*\t" + name + " is null */"

@@ -1,11 +1,12 @@
-// Package app declares an app in Go: its tables, queues, counters and functions. "locus deploy" creates what a module declares.
+// Package app declares an app in Go: its tables, queues, counters and functions. "locus deploy" creates what a module
+// declares.
 //
 //	var seats = app.NewTable[Seat]("seats", app.Definition{Key: []string{"id:integer"}})
 //
 //	func init() { app.Procedure("reserve", app.Options{}, reserve) }
 //
-// Declarations belong in package variables and init functions, and panic if they are invalid. The node carries out the
-// operations, so they work only in WebAssembly: test an app with "locus fn test", and not with package guesttest.
+// Declarations belong in package variables and init functions, and panic if they are invalid. The node carries out
+// the operations, so they work only in WebAssembly: test an app with "locus fn test", and not with package guesttest.
 package app
 
 import (
@@ -35,8 +36,8 @@ const CodeInvalid = 400
 
 // Options say where a function runs, and who may call it.
 type Options struct {
-	// Partition is the JSON name of the argument's field that names the function's partition. Unless Unconfined is set, the
-	// function can access only that partition, the app's queues, and the tables and counters named in Shared.
+	// Partition is the JSON name of the argument's field that names the function's partition. Unless Unconfined is set,
+	// the function can access only that partition, the app's queues, and the tables and counters named in Shared.
 	Partition  string   `json:"partition,omitempty"`
 	Unconfined bool     `json:"unconfined,omitempty"`
 	Shared     []string `json:"shared,omitempty"`
@@ -71,20 +72,26 @@ func init() {
 	}
 }
 
-// Procedure is guest.Procedure for a transaction over the app. If In has a method "Validate() error", its error fails the
-// call before f runs, with CodeInvalid unless it has a code of its own. The call of a confined function also fails if
-// Validate or the decoding of In changes the partition.
-func Procedure[In, Out any](name string, o Options, f func(context.Context, txn.Tx, In) (Out, error), limits ...guest.Option) {
+// Procedure is guest.Procedure for a transaction over the app. If In has a method "Validate() error", its error fails
+// the call before f runs, with CodeInvalid unless the error has a code of its own. The call of a confined function also
+// fails if Validate or the decoding of In changes the partition.
+func Procedure[In, Out any](
+	name string, o Options, f func(context.Context, txn.Tx, In) (Out, error), limits ...guest.Option,
+) {
 	guest.Procedure(name, declare(name, o, f), limits...)
 }
 
 // View is guest.View for a snapshot of the app. Its argument is checked like that of a procedure.
-func View[In, Out any](name string, o Options, f func(context.Context, txn.Reader, In) (Out, error), limits ...guest.Option) {
+func View[In, Out any](
+	name string, o Options, f func(context.Context, txn.Reader, In) (Out, error), limits ...guest.Option,
+) {
 	guest.View(name, declare(name, o, f), limits...)
 }
 
-// declare adds a function to the definition, and returns it with the check of its argument.
-func declare[T, In, Out any](name string, o Options, f func(context.Context, T, In) (Out, error)) func(context.Context, T, In) (Out, error) {
+// declare adds a function to the app's definition, and returns a wrapper that checks the argument before it calls f.
+func declare[T, In, Out any](
+	name string, o Options, f func(context.Context, T, In) (Out, error),
+) func(context.Context, T, In) (Out, error) {
 	functions[name] = function{Options: o}
 	partition := partitionOf(reflect.TypeFor[In](), o)
 	return func(ctx context.Context, tx T, in In) (out Out, err error) {
@@ -93,7 +100,9 @@ func declare[T, In, Out any](name string, o Options, f func(context.Context, T, 
 		}
 		if err == nil {
 			return f(ctx, tx, in)
-		} else if errors.As(err, new(*shape.Error)) {
+		}
+
+		if errors.As(err, new(*shape.Error)) { // the error has a code of its own
 			return out, err
 		}
 		issues := []map[string]string{{"path": "", "message": err.Error()}}
@@ -126,15 +135,19 @@ func Schedule(name, cron string, f func(context.Context, txn.Tx) error) {
 	guest.Procedure(name, func(ctx context.Context, tx txn.Tx, _ any) (any, error) { return nil, f(ctx, tx) })
 }
 
-// Later calls a procedure of the app exactly once, a delay after the commit. A procedure can name itself.
+// Later schedules a call of one of the app's procedures, which runs exactly once, when the delay has passed after the
+// commit. A procedure can schedule itself.
 func Later(tx txn.Tx, procedure string, argument any, delay time.Duration) error {
-	return exec(operation{"op": "call.later", "function": ":" + procedure, "argument": argument, "delay": max(delay, 0).String()})
+	return exec(operation{
+		"op": "call.later", "function": ":" + procedure, "argument": argument, "delay": max(delay, 0).String(),
+	})
 }
 
-// Definition defines a table. A field is a JSON name with a type, such as "id:integer", "buyer:string?" or "tags[]:string".
+// Definition defines a table. A field is a JSON name with a type, such as "id:integer", "buyer:string?" or
+// "tags[]:string".
 type Definition struct {
 	Key       []string `json:"key"`
-	Partition string   `json:"partition"` // the name of the key's first field; without it, the table stays in one range
+	Partition string   `json:"partition"` // the name of the key's first field; if empty, the table stays in one range
 	Indexes   []Index  `json:"indexes"`
 	Required  []string `json:"required"` // the names of the fields that a write must not leave missing or null
 	TTL       string   `json:"ttl"`      // the default time to live, such as "30d", or "per-record"
@@ -161,10 +174,13 @@ func NewTable[T any](name string, d Definition) Table[T] {
 		fields = append(fields, x.Fields...)
 	}
 	for _, field := range fields {
-		if path, _, _ := strings.Cut(field, ":"); !coder.HasField(reflect.TypeFor[T](), strings.TrimSuffix(path, "[]")) {
-			panic("locus guest: table " + name + ": " + coder.TypeName[T]() + " has no field with the JSON name " + path)
+		path, _, _ := strings.Cut(field, ":")
+		if !coder.HasField(reflect.TypeFor[T](), strings.TrimSuffix(path, "[]")) {
+			panic("locus guest: table " + name + ": " +
+				coder.TypeName[T]() + " has no field with the JSON name " + path)
 		}
 	}
+
 	declared["tables"] = append(declared["tables"], struct {
 		Name string `json:"name"`
 		Definition
@@ -180,7 +196,7 @@ func (t Table[T]) Get(tx txn.Reader, key ...any) (*T, error) {
 	return do[*T](operation{"op": "table.get", "table": t.name, "key": key})
 }
 
-// GetMany returns what Get does for each key.
+// GetMany returns the record, or nil, for each primary key.
 func (t Table[T]) GetMany(tx txn.Reader, keys ...[]any) ([]*T, error) {
 	return do[[]*T](operation{"op": "table.get_many", "table": t.name, "keys": append([][]any{}, keys...)})
 }
@@ -196,6 +212,8 @@ func (t Table[T]) Put(tx txn.Tx, record T) error {
 	if err != nil {
 		return err
 	}
+
+	// Take the primary key from the encoded record. The name of a key field may be a path with dots.
 	var key []json.RawMessage
 	for _, field := range t.key {
 		value := text
@@ -204,7 +222,9 @@ func (t Table[T]) Put(tx txn.Tx, record T) error {
 		}
 		key = append(key, value)
 	}
-	stored, _ := do[json.RawMessage](operation{"op": "table.get", "table": t.name, "key": key}) // the put reports the errors
+
+	// Carry over the stored fields that T lacks. An error of the get is ignored, because the put reports it too.
+	stored, _ := do[json.RawMessage](operation{"op": "table.get", "table": t.name, "key": key})
 	if old, err := coder.JSON[*T]().Decode(stored); err == nil && old != nil {
 		text = rawjson.KeepUnknown[T](stored, old, text)
 	}
@@ -226,8 +246,8 @@ func (t Table[T]) Delete(tx txn.Tx, key ...any) (bool, error) {
 	return do[bool](operation{"op": "table.delete", "table": t.name, "key": key})
 }
 
-// Query selects records in the order of the primary key or an index. The bounds apply to the field after those in Equal.
-// A bound that is a nil pointer is an error, because it would select all records.
+// Query selects records in the order of the primary key or an index. The bounds apply to the field after those in
+// Equal. A bound that is a nil pointer is an error, because it would select all records.
 type Query struct {
 	Index                        string
 	Equal                        []any
@@ -245,8 +265,9 @@ func query[R any](op, table string, q Query) (result R, _ error) {
 		}
 	}
 	return do[R](operation{
-		"op": op, "table": table, "index": q.Index, "equal": q.Equal, "from": q.From, "after": q.After, "through": q.Through,
-		"before": q.Before, "reverse": q.Reverse, "limit": q.Limit, "offset": q.Offset, "cursor": q.Cursor,
+		"op": op, "table": table, "index": q.Index, "equal": q.Equal,
+		"from": q.From, "after": q.After, "through": q.Through, "before": q.Before,
+		"reverse": q.Reverse, "limit": q.Limit, "offset": q.Offset, "cursor": q.Cursor,
 	})
 }
 
@@ -256,7 +277,7 @@ type Page[T any] struct {
 	Next    string `json:"next,omitempty"` // is set if more records may follow
 }
 
-// List returns one page, by default of up to 100 records. Scan returns those of all pages.
+// List returns one page, by default of up to 100 records. Scan yields the records of all pages.
 func (t Table[T]) List(tx txn.Reader, q Query) (Page[T], error) {
 	return query[Page[T]]("table.list", t.name, q)
 }
@@ -265,7 +286,8 @@ func (t Table[T]) List(tx txn.Reader, q Query) (Page[T], error) {
 func (t Table[T]) Scan(tx txn.Reader, q Query) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		next := q // a copy, so that the sequence can be used again
-		for left := cmp.Or(q.Limit, math.MaxInt); left != 0; {
+		left := cmp.Or(q.Limit, math.MaxInt)
+		for left != 0 {
 			next.Limit = min(left, scanPage)
 			page, err := t.List(tx, next)
 			if err != nil {
@@ -295,8 +317,8 @@ func (t Table[T]) Count(tx txn.Reader, q Query) (int, error) {
 	return query[int]("table.count", t.name, q)
 }
 
-// Queue is a queue with payloads of type T. A []byte is stored as it is, and any other payload as JSON. If that is a
-// string, as for a time.Time, the job has the string itself, without quotes.
+// Queue is a queue with payloads of type T. A []byte is stored as it is, and any other payload as JSON. If that JSON is
+// a string, as for a time.Time, the job has the string itself, without quotes.
 type Queue[T any] struct{ name string }
 
 // NewQueue declares a queue.
@@ -342,7 +364,7 @@ func (c Counter) Get(tx txn.Reader, key ...any) (int64, error) {
 	return strconv.ParseInt(string(value), 10, 64)
 }
 
-// Refusal says why an operation was refused. It has written nothing, so the procedure can go on.
+// Refusal says why an operation was refused. The operation has written nothing, so the procedure can go on.
 type Refusal struct {
 	Code    string // a code of the HTTP API, such as "duplicate", "record_not_found" or "not_owner"
 	Message string
@@ -351,9 +373,11 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Message }
 
-// operation is an argument of the import tx_do. A guest has one transaction at a time, which the host knows.
+// operation is the argument of the host function tx_do. It names no transaction, because a guest has only one at a
+// time, which the host knows.
 type operation map[string]any
 
+// do lets the host carry out an operation, and decodes its result or its *Refusal.
 func do[R any](op operation) (result R, err error) {
 	text, err := coder.JSON[operation]().Encode(op)
 	if err != nil {
@@ -362,7 +386,9 @@ func do[R any](op operation) (result R, err error) {
 	answer, refused, err := bare.Do(text)
 	if err != nil {
 		return result, err
-	} else if refused {
+	}
+
+	if refused {
 		refusal, err := coder.JSON[Refusal]().Decode(answer)
 		return result, cmp.Or[error](err, &refusal)
 	}

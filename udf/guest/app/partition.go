@@ -13,7 +13,7 @@ import (
 )
 
 // partitionField is the field of an argument that names the partition of a confined function. The node has checked the
-// caller's grant for the value in the JSON, but a method such as Validate or UnmarshalText may have changed that.
+// caller's grant for the value in the JSON, but a method such as Validate or UnmarshalText may have changed the value.
 type partitionField struct {
 	name  string
 	index []int // as in reflect.StructField; nil if there is nothing to check
@@ -47,7 +47,7 @@ func partitionOf(t reflect.Type, o Options) (p partitionField) {
 	return p
 }
 
-// check returns an error if the field names another partition than that of the call.
+// check returns an error if the argument's field does not name the partition of the call.
 func (p partitionField) check(ctx context.Context, argument any) error {
 	if p.index == nil {
 		return nil
@@ -57,7 +57,8 @@ func (p partitionField) check(ctx context.Context, argument any) error {
 		return nil
 	}
 
-	field, _ := reflect.Indirect(reflect.ValueOf(argument)).FieldByIndexErr(p.index) // a nil pointer names no partition
+	// A nil pointer on the path leaves field invalid. It then names no partition, and passes the check.
+	field, _ := reflect.Indirect(reflect.ValueOf(argument)).FieldByIndexErr(p.index)
 	field = reflect.Indirect(field)
 	changed := false
 	switch partition := home[0].(type) {
@@ -66,7 +67,8 @@ func (p partitionField) check(ctx context.Context, argument any) error {
 	case tuple.UUID:
 		changed = field.Kind() == reflect.String && !strings.EqualFold(field.String(), partition.String())
 	case int64:
-		changed = field.CanInt() && field.Int() != partition || field.CanUint() && field.Uint() != uint64(partition)
+		changed = field.CanInt() && field.Int() != partition ||
+			field.CanUint() && field.Uint() != uint64(partition)
 	}
 	if changed {
 		return errors.New(p.name + ": its decoding or validation has changed the partition")

@@ -6,10 +6,13 @@ import { unpack } from "./tuple.js";
 
 interface Outcome {
   readonly value?: unknown;
-  readonly issues?: readonly { message: string; path?: readonly (PropertyKey | { key: PropertyKey })[] | undefined }[] | undefined;
+  readonly issues?: readonly {
+    message: string;
+    path?: readonly (PropertyKey | { key: PropertyKey })[] | undefined
+  }[] | undefined;
 }
 
-/** A validator with the interface Standard Schema, which those of zod and valibot have. */
+/** A validator that implements the Standard Schema interface, as those of zod and valibot do. */
 export interface Schema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly validate: (value: unknown) => Outcome | Promise<Outcome>;
@@ -19,17 +22,24 @@ export interface Schema<Input = unknown, Output = Input> {
 
 const codeInvalid = 400;
 const maxIssues = 10;
+/** The schemas of zod 4 that functions use. warmSchemas adds their parts to the set while it iterates over it. */
 const parts = new Set<unknown>();
 
-/** Runs each part of zod 4's schemas in the build. They compile code on their first use, which every call would repeat. */
+/**
+ * Runs each part of the zod 4 schemas once during the build. A schema compiles code on its first use, and every call
+ * would otherwise repeat that work.
+ */
 export function warmSchemas(): void {
   const probe = new Proxy({}, { get: () => NaN }); // its fields reach neither default values nor refinements
   for (const part of parts) {
-    if (typeof part !== "object" || part === null || parts.size > 20_000) continue; // getters can make schemas without end
+    // The size is limited because getters can create new schemas without end.
+    if (typeof part !== "object" || part === null || parts.size > 20_000) continue;
     const zod = (part as { _zod?: { def: object; innerType?: object } })._zod;
     if (zod) void (part as Partial<Schema>)["~standard"]?.validate(probe);
+
+    // Visit the members too, except for defaultValue, whose getter would create a value.
     const members: Record<string, unknown> = zod ? { def: zod.def, lazy: zod.innerType } : (part as never);
-    for (const name of Object.keys(members)) if (name !== "defaultValue") parts.add(members[name]); // that getter makes a value
+    for (const name of Object.keys(members)) if (name !== "defaultValue") parts.add(members[name]);
   }
   parts.clear();
 }
@@ -56,14 +66,17 @@ function stringsIn(value: unknown, depth: number): string[] {
   return Object.values(value).flatMap((part) => stringsIn(part, depth - 1));
 }
 
-/** Reports whether a value has a name only in another case or without its spaces. */
+/** Reports whether a value contains `name` only in another spelling, which differs in case or in surrounding spaces. */
 function respells(value: unknown, name: string): boolean {
   const plain = (text: string) => text.trim().toLowerCase();
   const strings = stringsIn(value, 3);
   return !strings.includes(name) && strings.some((text) => plain(text) === plain(name));
 }
 
-/** Reports whether a validator's output names another partition than that of the call, by its field for that. */
+/**
+ * Reports whether a validator's output names a partition other than that of the call. `field` is the value of the
+ * partition's field in that output.
+ */
 function leavesHome(output: unknown, field: unknown): boolean {
   const [home] = unpack(procedureTx.key);
   // The validator has renamed or dropped the field, or has wrapped it in an instance of the program's own class.
@@ -85,7 +98,7 @@ interface ZodDefinition {
   schema?: object;
 }
 
-/** Reports whether a schema of zod converts null like any other value, as z.coerce.number() makes 0 of it. */
+/** Reports whether a schema of zod coerces null like any other value, as z.coerce.number() turns it into 0. */
 function coercesNull(schema: { _zod?: { def: ZodDefinition }; _def?: ZodDefinition }): boolean {
   const definition = schema._zod?.def ?? schema._def;
   if (!definition || definition.type === "nullable" || definition.typeName === "ZodNullable") return false;
@@ -94,12 +107,13 @@ function coercesNull(schema: { _zod?: { def: ZodDefinition }; _def?: ZodDefiniti
 }
 
 /**
- * Returns a function that validates its argument, and passes the validator's output to f. `partition` is the option of a
- * confined function. The node has checked the caller's grant only for the partition in the original argument.
+ * Returns a function that validates its argument, and passes the validator's output to f. `partition` is the option of
+ * a confined function. The node has checked the caller's grant only for the partition in the original argument.
  */
 export function validated(schema: Schema, f: (argument: never) => unknown, partition?: string) {
   const standard = schema["~standard"];
-  if (!standard) throw new TypeError(`the option "args" must be a Standard Schema, such as z.object({...}) of zod 3.24 or later`);
+  if (!standard)
+    throw new TypeError(`the option "args" must be a Standard Schema, such as z.object({...}) of zod 3.24 or later`);
   if ("_zod" in schema) parts.add(schema);
   const path = partition ? partition.replace(/:\w+$/, "").split(".") : undefined;
   const coerces = coercesNull(schema as object);
@@ -116,8 +130,8 @@ export function validated(schema: Schema, f: (argument: never) => unknown, parti
     return f(outcome.value as never);
   }
 
-  // A caller without an argument sends null, which counts as missing unless the schema has a meaning for it. The partition
-  // is read first, because a validator may modify the argument.
+  // A caller without an argument sends null, which counts as missing unless the schema has a meaning for it. The
+  // partition is read first, because a validator may modify the argument.
   return (argument: unknown): unknown =>
     proceed(argument === null && coerces ? undefined : argument, path && fieldAt(argument, path));
 }

@@ -12,7 +12,8 @@ from decimal import Decimal
 from typing import Any, SupportsIndex
 from uuid import UUID
 
-# The module json cannot write given digits, so they pass through it as a string with this prefix.
+# The json module cannot write a number with exactly the given digits. Such a number passes through the encoder as a
+# string with this prefix, and dumps then removes the prefix and the quotes.
 _MARK = secrets.token_hex(16)
 _MARKED = re.compile(f'"{_MARK}([^"]+)"')
 
@@ -20,7 +21,7 @@ _MARKED = re.compile(f'"{_MARK}([^"]+)"')
 class _ExactFloat(float):
     """A number that a float would round. It computes as that float, but is printed and written with all its digits."""
 
-    used = False  # Until the process has had one, no value needs to be searched for them.
+    used = False  # Until the process has created an _ExactFloat, dumps need not search values for one.
 
     def __init__(self, given: object) -> None:
         # Libraries such as statistics convert their results to the type of their inputs.
@@ -50,7 +51,7 @@ def dumps(given: object) -> bytes:
 
 
 def frozen(given: object) -> Any:
-    """Returns a deep copy that is only good for `dumps`, which writes it as it would write the value at this moment."""
+    """Returns a deep copy, meant only for `dumps`, which writes it as it would write the value at this moment."""
     return json.loads(dumps(given), parse_float=lambda digits: _MARK + digits)
 
 
@@ -63,7 +64,8 @@ def is_null(given: object) -> bool:
 def _parse_float(digits: str) -> float:
     number = float(digits)
     printed = repr(number)
-    return number if printed == digits or Decimal(printed) == Decimal(digits) else _ExactFloat(digits)
+    is_exact = printed == digits or Decimal(printed) == Decimal(digits)
+    return number if is_exact else _ExactFloat(digits)
 
 
 def _mark_floats(given: object) -> object:

@@ -1,10 +1,12 @@
-// Outside the ISO format, the engine guesses what each number in a date means, and can take an offset for the time or the
-// year. So it gets only forms that it reads as Node.js does, and other text is an invalid date.
+// Outside the ISO format, the engine guesses what each number in a date means, and can mistake an offset for the time
+// or the year. So the engine parses only ISO dates, which it reads as Node.js does. This file parses the other common
+// forms, and any remaining text is an invalid date.
 
 const EngineDate = Date;
 const engineParse = Date.parse;
 
-const iso = /^(\d{4}|[+-]\d{6})(-(0[1-9]|1[0-2])(-(0[1-9]|[12]\d|3[01]))?)?(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d)?)?$/;
+const iso =
+  /^(\d{4}|[+-]\d{6})(-(0[1-9]|1[0-2])(-(0[1-9]|[12]\d|3[01]))?)?(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d)?)?$/;
 const weekdayOrComment = /^(MON|TUE|WED|THU|FRI|SAT|SUN)[A-Z]*|\(.*\)$/g;
 const timeOfDay = / (\d\d?):(\d\d)(?::(\d\d)(\.\d+)?)?(?![\d:])(?: ([AP])M)?/;
 const timeZone = / \+0000 UTC|(?:GMT|UTC?)? ?([+-])(\d\d?):?(\d\d)?\b|\b([ECMP])([SD])T\b|\b(?:GMT|UTC?|Z)\b/;
@@ -32,7 +34,7 @@ function parseTime([, hour = "", minute = "", second = "0", fraction = "", half]
   return ((hours * 60 + +minute) * 60 + +second) * 1000 + +fraction.padEnd(4, "0").slice(1, 4);
 }
 
-/** The zones with names are those of RFC 2822, from EST to PDT. */
+/** Returns the offset from UTC for a match of timeZone. The named zones are those of RFC 2822, from EST to PDT. */
 function offsetMinutes([, sign, hours = "0", minutes = "0", region, season]: string[]): number {
   if (region) return -60 * ("ECMP".indexOf(region) + (season === "S" ? 5 : 4));
   return (sign === "-" ? -1 : 1) * (+hours * 60 + +minutes);
@@ -40,10 +42,13 @@ function offsetMinutes([, sign, hours = "0", minutes = "0", region, season]: str
 
 function parse(value: string): number {
   let text = "" + value;
-  const strict = text[0] === "0" ? text : text.replace(" ", "T"); // Node.js reads "0001-01-01 00:00" as a day in 2001
+  // A space may stand for the "T", except if the year begins with 0: Node.js reads "0001-01-01 00:00" as a day in 2001.
+  const strict = text[0] === "0" ? text : text.replace(" ", "T");
   if (iso.test(strict)) return engineParse(strict);
   text = text.toUpperCase();
   if (iso.test(text)) return engineParse(text);
+
+  // In any other form, find the time of day and the zone after it. The remaining text is the day.
   text = text.trim().replace(weekdayOrComment, "").replace(/[\s,]+/g, " ").trim();
   const time = timeOfDay.exec(text);
   if (!time) return parseDay(text.replace(/ (GMT|UTC)$/, ""));

@@ -14,7 +14,8 @@ class AsyncFunction:
     """A procedure or a view of an app. The node finds its home in the argument."""
 
     def __init__(self, db: "AsyncLocus", name: str) -> None:
-        self._db, self._name = db, name
+        self._db = db
+        self._name = name
 
     async def __call__(self, argument: object = None, *, idempotency_key: str | None = None) -> Any:
         """Returns the function's result. A procedure takes effect once."""
@@ -31,7 +32,8 @@ class AsyncApp:
     """An app, whose attributes are its functions."""
 
     def __init__(self, db: "AsyncLocus", name: str) -> None:
-        self._db, self._name = db, name
+        self._db = db
+        self._name = name
 
     def __getattr__(self, function: str) -> AsyncFunction:
         if function.startswith("_"):  # Python and its tools look for such names, which no function can have.

@@ -21,7 +21,7 @@ class AsyncView:
         self._transport = transport
         self._at = at
         self._begun = False
-        self._beginning = runtime.Lock()  # Other reads wait for the timestamp of the first.
+        self._beginning = runtime.Lock()  # Later reads wait here until the first read has returned the timestamp.
 
     def keyspace(self, name: str = "default") -> "AsyncReadKeyspace":
         """Returns a keyspace as of the snapshot."""
@@ -44,7 +44,8 @@ class AsyncView:
     async def _send(self, reads: tuple[Fields, ...]) -> Any:
         request = Request("POST", wire.path("view"), body=wire.dumps(wire.present(at=self._at, reads=reads)))
         answer = (await self._transport.send(request)).json()
-        self._at, self._begun = answer["timestamp"], True
+        self._at = answer["timestamp"]
+        self._begun = True
         return answer["results"]
 
 

@@ -22,7 +22,7 @@ class View:
         self._transport = transport
         self._at = at
         self._begun = False
-        self._beginning = runtime.Lock()  # Other reads wait for the timestamp of the first.
+        self._beginning = runtime.Lock()  # Later reads wait here until the first read has returned the timestamp.
 
     def keyspace(self, name: str = "default") -> "ReadKeyspace":
         """Returns a keyspace as of the snapshot."""
@@ -45,7 +45,8 @@ class View:
     def _send(self, reads: tuple[Fields, ...]) -> Any:
         request = Request("POST", wire.path("view"), body=wire.dumps(wire.present(at=self._at, reads=reads)))
         answer = (self._transport.send(request)).json()
-        self._at, self._begun = answer["timestamp"], True
+        self._at = answer["timestamp"]
+        self._begun = True
         return answer["results"]
 
 
