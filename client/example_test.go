@@ -286,7 +286,7 @@ func ExampleKeyspace_Keys() {
 	// Output: 3 7
 }
 
-// Sales queue for the stock, and update the revenue without reading it. A view reads both at one timestamp.
+// Sales queue for the stock, and update the revenue without reading it. DB.View reads both at one timestamp.
 func ExampleTx_GetForUpdate() {
 	db, shop := newKeyspace("tx-shop", client.KeyspaceOptions{})
 	must(shop.Put(ctx, []byte("stock"), []byte("2")))
@@ -316,7 +316,7 @@ func ExampleTx_GetForUpdate() {
 func ExampleDB_ViewAvailable() {
 	db, shop := newKeyspace("tx-available", client.KeyspaceOptions{})
 	must(shop.Put(ctx, []byte("stock"), []byte("2")))
-	// The view succeeds even if a range that it does not read has lost its majority.
+	// The transaction succeeds even if a range that it does not read has lost its majority.
 	err := db.ViewAvailable(ctx, func(tx *client.ReadTx) error {
 		item, err := tx.Get(shop.Key([]byte("stock")))
 		fmt.Printf("%s\n", item.Value)

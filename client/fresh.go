@@ -172,13 +172,13 @@ func (db *DB) freshOfAll(ctx context.Context) (Timestamp, error) {
 
 // freshOfAvailable returns a timestamp that is fresh for all keyspaces, except in the spans that have not answered.
 //
-// Rule C14: A view without some ranges outwaits their transactions.
-// If the leaseholder of a range in a gap has not answered within a second, the view cannot read that range, and its
+// Rule C14: A snapshot without some ranges outwaits their transactions.
+// If the leaseholder of a range in a gap has not answered within a second, the snapshot cannot read that range, and its
 // timestamp is a second above that of the stores. It is then above the commit of each transaction whose locks these had
 // logged (rule T1).
 //
-// Without it: a transaction locks b at 990 and commits at 1000 in a range that then loses its majority. The view takes
-// 995, waits for the lock of b until that range returns, and misses the acknowledged write.
+// Without it: a transaction locks b at 990 and commits at 1000 in a range that then loses its majority. The snapshot
+// takes 995, waits for the lock of b until that range returns, and misses the acknowledged write.
 //
 // Tests: in internal/suites/goclient, TestC14….
 func (db *DB) freshOfAvailable(ctx context.Context) (_ Timestamp, unavailable []keys.Span, _ error) {
@@ -209,7 +209,8 @@ func (db *DB) freshOfAvailable(ctx context.Context) (_ Timestamp, unavailable []
 	if len(unavailable) == 0 {
 		return Timestamp(db.driver.Token()), nil, nil
 	}
-	db.spawn(func(life context.Context) { db.livingSpans(life, time.Second) }) // a dropped keyspace need not delay the next view
+	// Refresh the living spans, so that a dropped keyspace does not delay the next snapshot.
+	db.spawn(func(life context.Context) { db.livingSpans(life, time.Second) })
 	db.driver.Observe(hlc.Timestamp(at).Add(coverage.CommitWithin).Next())
 	return Timestamp(db.driver.Token()), unavailable, nil
 }

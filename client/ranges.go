@@ -82,7 +82,7 @@ func (k *Keyspace) Ranges(ctx context.Context) ([]RangeInfo, error) {
 		if err != nil {
 			return public(err, k)
 		}
-		if m.names[l.ID] != k.name && m.view == nil {
+		if m.names[l.ID] != k.name && m.localView == nil {
 			return &KeyspaceNotFoundError{Name: k.name} // dropped since its name was looked up
 		}
 		m.names[l.ID] = k.name
@@ -165,11 +165,11 @@ func partition(whole keys.Span, known []api.Route) (routes []api.Route, parts []
 
 // rangeMap is what the cluster knows of the ranges in a span.
 type rangeMap struct {
-	routes  []api.Route // in key order
-	names   map[ids.KeyspaceID]string
-	layouts map[ids.KeyspaceID]keys.Layout
-	silent  map[StoreID]bool // stores that don't answer
-	view    *LocalView
+	routes    []api.Route // in key order
+	names     map[ids.KeyspaceID]string
+	layouts   map[ids.KeyspaceID]keys.Layout
+	silent    map[StoreID]bool // stores that don't answer
+	localView *LocalView
 }
 
 // rangesOf lists the ranges of a span, which is that of a keyspace unless the name is empty.
@@ -180,7 +180,7 @@ func (db *DB) rangesOf(ctx context.Context, keyspace string, span keys.Span) (*r
 	}
 	out := &rangeMap{
 		names: make(map[ids.KeyspaceID]string), layouts: make(map[ids.KeyspaceID]keys.Layout), silent: make(map[StoreID]bool),
-		view: localView(spaces.LocalView),
+		localView: localView(spaces.LocalView),
 	}
 	for _, s := range spaces.Keyspaces {
 		if s.GetDropped() {
@@ -221,7 +221,7 @@ func (m *rangeMap) info(r api.Route, span keys.Span) RangeInfo {
 			info.HotGroup, _ = l.Decode([]byte(r.HotGroup)) // nil if it is no key of the keyspace
 		}
 	}
-	info.LocalView = m.view
+	info.LocalView = m.localView
 	return info
 }
 

@@ -22,7 +22,7 @@ import (
 // The timestamp is fresh for the whole cluster, so View fails while any range has lost its majority. ViewAvailable
 // does not.
 func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, error) {
-	return db.view(ctx, f, func(tx *ReadTx) (err error) {
+	return db.runReadTx(ctx, f, func(tx *ReadTx) (err error) {
 		tx.at, err = db.freshOfAll(tx.ctx)
 		return err
 	})
@@ -33,7 +33,7 @@ func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, er
 // All other reads have the guarantees of View. It returns no timestamp, because a read of those ranges at the snapshot's
 // timestamp could miss acknowledged writes.
 func (db *DB) ViewAvailable(ctx context.Context, f func(tx *ReadTx) error) error {
-	_, err := db.view(ctx, f, func(tx *ReadTx) (err error) {
+	_, err := db.runReadTx(ctx, f, func(tx *ReadTx) (err error) {
 		tx.at, *tx.unavailable, err = db.freshOfAvailable(tx.ctx)
 		return err
 	})
@@ -42,15 +42,15 @@ func (db *DB) ViewAvailable(ctx context.Context, f func(tx *ReadTx) error) error
 
 // View is DB.View at the timestamp of the snapshot.
 func (s *Snapshot) View(ctx context.Context, f func(tx *ReadTx) error) error {
-	_, err := s.db.view(ctx, f, func(tx *ReadTx) error {
+	_, err := s.db.runReadTx(ctx, f, func(tx *ReadTx) error {
 		tx.at = s.at
 		return nil
 	})
 	return err
 }
 
-// view runs f on the snapshot that begin chooses.
-func (db *DB) view(ctx context.Context, f, begin func(*ReadTx) error) (_ Timestamp, err error) {
+// runReadTx runs f on the snapshot that begin chooses.
+func (db *DB) runReadTx(ctx context.Context, f, begin func(*ReadTx) error) (_ Timestamp, err error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
 	}
@@ -105,7 +105,7 @@ func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
 			err := ks.withLayout(tx.ctx, func(l *keys.Layout) error {
 				for _, gap := range *tx.unavailable {
 					if slices.ContainsFunc(g.keys, func(key []byte) bool { return gap.Contains(l.Encode(key)) }) {
-						return unavailableInView(ks)
+						return unavailableInReadTx(ks)
 					}
 				}
 				if err := g.run(tx.ctx, l); err != nil {
@@ -148,7 +148,7 @@ func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) boo
 		err := span.ks.withLayout(tx.ctx, func(l *keys.Layout) error {
 			whole, err := span.in(l)
 			if err == nil && slices.ContainsFunc(*tx.unavailable, whole.Overlaps) {
-				return unavailableInView(span.ks)
+				return unavailableInReadTx(span.ks)
 			}
 			return err
 		})
@@ -168,7 +168,7 @@ func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) boo
 	return nil
 }
 
-func unavailableInView(ks *Keyspace) error {
+func unavailableInReadTx(ks *Keyspace) error {
 	return &UnavailableError{Reason: fmt.Sprintf("the read needs a range of keyspace %q that was unavailable when the view began", ks.name)}
 }
 

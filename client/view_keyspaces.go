@@ -18,7 +18,7 @@ import (
 // has been replaced, f runs again, because the timestamp is fresh only for the keyspace that was replaced.
 func (r raw) View(ctx context.Context, o rawclient.ViewOptions, f func(*ReadTx) error) (at Timestamp, err error) {
 	asked := make([]keys.Layout, len(o.Keyspaces))
-	_, err = r.db.view(ctx, f, func(tx *ReadTx) (err error) {
+	_, err = r.db.runReadTx(ctx, f, func(tx *ReadTx) (err error) {
 		if o.Read != nil {
 			tx.observer = &readObserver{o.Read}
 		}

@@ -18,7 +18,7 @@ func (d directTx) Scan(span Span, f func(batch []byte) bool) error {
 	d.t.mu.Lock()
 	defer d.t.mu.Unlock()
 	if d.t.failed == nil {
-		d.t.failed = d.t.view.Scan(span, f)
+		d.t.failed = d.t.store.Scan(span, f)
 	}
 	return d.t.failed
 }

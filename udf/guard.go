@@ -36,12 +36,12 @@ type Capabilities = shape.Capabilities
 // Tests: TestI13DeniedReadsReachNoMemory in udf/wasm (searches the guest's memory); TestNativeCapabilities,
 // TestNativeRangeCapabilities, TestRowsOfLargeBlocks in udf.
 
-// Guard wraps the view or the transaction of one call and enforces the function's capabilities. Every access of a
+// Guard wraps the StoreView or the StoreTx of one call and enforces the function's capabilities. Every access of a
 // native function or a guest goes through it.
 type Guard struct {
 	function string
 	can      *Capabilities
-	view     StoreView
+	store    StoreView
 	tx       StoreTx // nil: the function may not write
 
 	maxReads, maxWrites uint64 // bytes; 0 is no limit
@@ -50,11 +50,11 @@ type Guard struct {
 
 var _ StoreTx = (*Guard)(nil)
 
-// NewGuard returns a guard for a view and a transaction. Either is nil if the function's kind has no such access.
+// NewGuard returns a guard for a StoreView and a StoreTx. Either is nil if the function's kind has no such access.
 // maxReads and maxWrites are in bytes, and 0 means no limit; the function's own limits apply where they are lower.
-func NewGuard(function string, can *Capabilities, view StoreView, tx StoreTx, maxReads, maxWrites uint64) Guard {
+func NewGuard(function string, can *Capabilities, store StoreView, tx StoreTx, maxReads, maxWrites uint64) Guard {
 	return Guard{
-		function: function, can: can, view: view, tx: tx,
+		function: function, can: can, store: store, tx: tx,
 		maxReads: lower(maxReads, can.Limits.Reads), maxWrites: lower(maxWrites, can.Limits.Writes),
 	}
 }
@@ -72,7 +72,7 @@ func (g *Guard) Get(key []byte) (value []byte, found bool, err error) {
 	if !g.can.Reads.Allows(key) {
 		return nil, false, denied(g.function, "read", key, g.can.Reads)
 	}
-	if value, found, err = g.view.Get(key); err != nil {
+	if value, found, err = g.store.Get(key); err != nil {
 		return nil, false, err
 	}
 	if err := g.count("read", &g.reads, g.maxReads, len(key)+len(value)); err != nil {
@@ -97,7 +97,7 @@ func (g *Guard) Scan(span Span, f func(batch []byte) bool) error {
 		return err
 	}
 	var over error
-	err := g.view.Scan(span, func(batch []byte) bool {
+	err := g.store.Scan(span, func(batch []byte) bool {
 		over = g.count("read", &g.reads, g.maxReads, len(batch))
 		return over == nil && f(batch)
 	})

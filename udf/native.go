@@ -123,15 +123,15 @@ func (n *native) CallPure(ctx context.Context, codec Codec, arg []byte) (Outcome
 }
 
 // CallRead runs a pure or read-only function.
-func (n *native) CallRead(ctx context.Context, view StoreView, info Info, codec Codec, arg []byte) (Outcome, error) {
-	g := NewGuard(n.name, &n.can, view, nil, 0, 0)
-	return n.run(ctx, KindReadOnly, &storeTx{view: &g, info: info}, codec, arg)
+func (n *native) CallRead(ctx context.Context, store StoreView, info Info, codec Codec, arg []byte) (Outcome, error) {
+	g := NewGuard(n.name, &n.can, store, nil, 0, 0)
+	return n.run(ctx, KindReadOnly, &storeTx{store: &g, info: info}, codec, arg)
 }
 
 // CallWrite runs a pure, read-only or read-write function.
 func (n *native) CallWrite(ctx context.Context, tx StoreTx, info Info, codec Codec, arg []byte) (Outcome, error) {
 	g := NewGuard(n.name, &n.can, tx, tx, 0, 0)
-	return n.run(ctx, KindReadWrite, &storeTx{view: &g, tx: &g, info: info}, codec, arg)
+	return n.run(ctx, KindReadWrite, &storeTx{store: &g, tx: &g, info: info}, codec, arg)
 }
 
 func (n *native) run(ctx context.Context, as Kind, tx *storeTx, codec Codec, arg []byte) (Outcome, error) {

@@ -15,17 +15,17 @@ import (
 // storeTx is the Reader and Tx of one native call. After the first error of the store, every later use returns that
 // error, and the call ends with it.
 //
-// A function may start goroutines that use the storeTx concurrently, or that go on after the call has ended. view and
+// A function may start goroutines that use the storeTx concurrently, or that go on after the call has ended. store and
 // tx are not safe for concurrent use and are invalid after the call. So each use holds mu, and fails once the call
 // has ended. The one exception is Scan in a read-only call: it yields batches while the store's scan is still under
 // way, and the function may read in the body of the loop, so Scan does not hold mu.
 type storeTx struct {
-	view StoreView
-	tx   StoreTx // nil in read-only calls: their functions get a Reader, which has no methods that write
-	info Info
-	rand *rand.Rand
+	store StoreView
+	tx    StoreTx // nil in read-only calls: their functions get a Reader, which has no methods that write
+	info  Info
+	rand  *rand.Rand
 
-	mu     sync.Mutex // guards failed, and serializes the use of view and tx
+	mu     sync.Mutex // guards failed, and serializes the use of store and tx
 	failed error
 }
 
@@ -68,7 +68,7 @@ func (t *storeTx) Get(key []byte) ([]byte, bool, error) {
 	if t.failed != nil {
 		return nil, false, t.failed
 	}
-	value, found, err := t.view.Get(key)
+	value, found, err := t.store.Get(key)
 	t.failed = err
 	return value, found, err
 }
@@ -117,7 +117,7 @@ func (t *storeTx) Scan(span Span) iter.Seq2[Batch, error] {
 			return
 		}
 		stopped := false
-		err := t.view.Scan(span, func(b []byte) bool {
+		err := t.store.Scan(span, func(b []byte) bool {
 			batch, err := newBatch(b)
 			if t.fail(err) != nil {
 				return false
@@ -156,7 +156,7 @@ func (t *storeTx) step(span Span) (b batch, next []byte, err error) {
 	if t.failed != nil {
 		return batch{}, nil, t.failed
 	}
-	packed, next, err := ScanStep(t.view, span)
+	packed, next, err := ScanStep(t.store, span)
 	if err == nil {
 		b, err = newBatch(packed)
 	}
@@ -166,8 +166,8 @@ func (t *storeTx) step(span Span) (b batch, next []byte, err error) {
 
 // ScanStep returns a copy of the first batch of a span, and the key at which the next step begins. At the end of the
 // span the batch is empty.
-func ScanStep(view StoreView, span Span) (batch, next []byte, err error) {
-	err = view.Scan(span, func(b []byte) bool {
+func ScanStep(store StoreView, span Span) (batch, next []byte, err error) {
+	err = store.Scan(span, func(b []byte) bool {
 		batch = bytes.Clone(b)
 		return len(b) == 0
 	})

@@ -29,7 +29,7 @@ type Caller interface {
 	// CallPure runs a pure function.
 	CallPure(ctx context.Context, codec Codec, arg []byte) (Outcome, error)
 	// CallRead runs a pure or read-only function.
-	CallRead(ctx context.Context, view StoreView, info Info, codec Codec, arg []byte) (Outcome, error)
+	CallRead(ctx context.Context, store StoreView, info Info, codec Codec, arg []byte) (Outcome, error)
 	// CallWrite runs a pure, read-only or read-write function. If it returns an error, the caller must discard the
 	// writes that tx holds.
 	CallWrite(ctx context.Context, tx StoreTx, info Info, codec Codec, arg []byte) (Outcome, error)

@@ -244,7 +244,7 @@ func TestTx(t *testing.T) {
 	require.Equal(t, first, call(), "a retry draws the same random numbers")
 }
 
-// TestScanStops breaks out of scans, of a view and of a transaction.
+// TestScanStops breaks out of scans, in a read-only call and in a read-write call.
 func TestScanStops(t *testing.T) {
 	s := memstore.New(map[string]string{"a": "1", "b": "2", "c": "3"})
 	s.BatchBytes = 1

@@ -7,7 +7,7 @@
 //	           +- meter: counts instructions     +---+ (host.go checks pointers and bounds results)
 //
 // What it guarantees:
-//   - A guest can access only its arguments, and what its kind allows of the view or transaction of the call: no files,
+//   - A guest can access only its arguments, and what its kind allows of the data of the call: no files,
 //     no network, no environment. Its clock is the call's timestamp, and its random numbers are derived from the call's
 //     ID or, in a range or map function, from its argument and its batch.
 //   - Data that the guest's manifest does not let it read never enters its memory (I13, udf.Guard and CheckBatch).

@@ -20,20 +20,20 @@ import (
 // left for the next.
 type env struct {
 	function string
-	view     udf.StoreView // nil: the function may not read
+	store    udf.StoreView // nil: the function may not read
 	tx       udf.StoreTx   // nil: the function may not write
 	info     udf.Info
 	fresh    bool                        // the random numbers are new ones: a pure call has no id that could seed them
 	log      *shape.CallLog              // nil: the call has no log
 	sink     func(function, line string) // Options.Log
-	guard    udf.Guard                   // wraps view and tx; every access goes through it
+	guard    udf.Guard                   // wraps store and tx; every access goes through it
 	maxMany  int                         // maximum size of the answer to one get_many, in bytes
 	step     step
 	// run is the run of a range or map function that the entry belongs to, or nil.
 	run *accumulator
 	// mapping says that the entry maps a batch, so the guest may emit outputs.
 	mapping bool
-	// procedure takes the place of view and tx in a procedure.
+	// procedure takes the place of store and tx in a procedure.
 	procedure *procedureRun
 
 	// failed is the first error of the store or of a limit. The call ends with it, whatever the guest does.
@@ -91,7 +91,8 @@ func (e *env) bind(f *Function) {
 	e.sink = o.Log
 	e.maxMany = o.MaxResultBytes
 	e.outputs = outputs{function: f.name, can: &f.entry.Capabilities}
-	e.guard = udf.NewGuard(f.name, &f.entry.Capabilities, e.view, e.tx, uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes))
+	e.guard = udf.NewGuard(f.name, &f.entry.Capabilities, e.store, e.tx,
+		uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes))
 }
 
 // fail records err, unless an earlier error was recorded. A nil err is ignored.
@@ -124,7 +125,7 @@ func (e *env) deny(what string) {
 func (e *env) canRead() bool {
 	if e.procedure != nil {
 		e.deny("read without a keyspace: use tx_get, tx_get_many or tx_scan_open")
-	} else if e.view == nil {
+	} else if e.store == nil {
 		e.deny("read")
 	}
 	return e.failed == nil
@@ -276,7 +277,7 @@ func (s *scan) advance() {
 
 // checkClock warns the caller if the guest reads a clock that its kind of function does not have.
 func (e *env) checkClock() {
-	if e.view == nil && e.procedure == nil {
+	if e.store == nil && e.procedure == nil {
 		e.log.Warn(warning.Clock, 0, nil)
 	}
 }

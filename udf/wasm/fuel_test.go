@@ -158,13 +158,13 @@ func TestTimeBound(t *testing.T) {
 	require.Empty(t, f.pool.idle)
 }
 
-// endingView is a store view that ends the caller's context during a read.
-type endingView struct {
+// endingStore is a store that ends the caller's context during a read.
+type endingStore struct {
 	*memstore.Store
 	end context.CancelFunc
 }
 
-func (v endingView) Get(key []byte) ([]byte, bool, error) {
+func (v endingStore) Get(key []byte) ([]byte, bool, error) {
 	v.end()
 	return v.Store.Get(key)
 }
@@ -174,7 +174,7 @@ func (v endingView) Get(key []byte) ([]byte, bool, error) {
 func TestCallerLeaves(t *testing.T) {
 	f := hostile(t, newRuntime(t, Options{MaxInstances: 1}), "reader")
 	read := func(ctx context.Context, end context.CancelFunc) error {
-		_, err := f.CallRead(ctx, endingView{memstore.New(nil), end}, udf.Info{}, udf.CodecRaw, []byte("gk"))
+		_, err := f.CallRead(ctx, endingStore{memstore.New(nil), end}, udf.Info{}, udf.CodecRaw, []byte("gk"))
 		return err
 	}
 	// A guest that reads in an endless loop is stopped at a read. The next call is not.

@@ -76,13 +76,13 @@ func (f *Function) CallPure(ctx context.Context, codec udf.Codec, arg []byte) (u
 }
 
 // CallRead runs a pure or read-only function.
-func (f *Function) CallRead(ctx context.Context, view udf.StoreView, info udf.Info, codec udf.Codec, arg []byte) (udf.Outcome, error) {
-	return f.run(ctx, udf.KindReadOnly, env{view: view, info: info}, codec, arg)
+func (f *Function) CallRead(ctx context.Context, store udf.StoreView, info udf.Info, codec udf.Codec, arg []byte) (udf.Outcome, error) {
+	return f.run(ctx, udf.KindReadOnly, env{store: store, info: info}, codec, arg)
 }
 
 // CallWrite runs a pure, read-only or read-write function.
 func (f *Function) CallWrite(ctx context.Context, tx udf.StoreTx, info udf.Info, codec udf.Codec, arg []byte) (udf.Outcome, error) {
-	return f.run(ctx, udf.KindReadWrite, env{view: tx, tx: tx, info: info}, codec, arg)
+	return f.run(ctx, udf.KindReadWrite, env{store: tx, tx: tx, info: info}, codec, arg)
 }
 
 func (f *Function) run(ctx context.Context, as udf.Kind, e env, codec udf.Codec, arg []byte) (udf.Outcome, error) {

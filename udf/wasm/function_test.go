@@ -453,10 +453,10 @@ func TestPoolBounds(t *testing.T) {
 }
 
 // TestWorkersBound runs more callers than there are workers, and counts how many guests run at once. Only running
-// guests call the store's view.
+// guests call the store.
 func TestWorkersBound(t *testing.T) {
 	f := hostile(t, newRuntime(t, Options{Workers: 2, MaxInstances: 8}), "reader")
-	v := &countingView{Store: memstore.New(map[string]string{"k": "v"})}
+	v := &countingStore{Store: memstore.New(map[string]string{"k": "v"})}
 	var group sync.WaitGroup
 	for range 8 {
 		group.Go(func() {
@@ -472,12 +472,12 @@ func TestWorkersBound(t *testing.T) {
 	require.LessOrEqual(t, v.most.Load(), int64(2))
 }
 
-type countingView struct {
+type countingStore struct {
 	*memstore.Store
 	now, most atomic.Int64
 }
 
-func (v *countingView) Get(key []byte) ([]byte, bool, error) {
+func (v *countingStore) Get(key []byte) ([]byte, bool, error) {
 	n := v.now.Add(1)
 	defer v.now.Add(-1)
 	for m := v.most.Load(); n > m && !v.most.CompareAndSwap(m, n); m = v.most.Load() {
@@ -487,15 +487,15 @@ func (v *countingView) Get(key []byte) ([]byte, bool, error) {
 	return v.Store.Get(key)
 }
 
-type panickingView struct{ *memstore.Store }
+type panickingStore struct{ *memstore.Store }
 
-func (panickingView) Get([]byte) ([]byte, bool, error) { panic(errors.New("view is broken")) }
+func (panickingStore) Get([]byte) ([]byte, bool, error) { panic(errors.New("store is broken")) }
 
 // TestHostPanic: a panic inside a host function ends the call and not the node.
 func TestHostPanic(t *testing.T) {
 	f := hostile(t, newRuntime(t, Options{}), "reader")
-	_, err := f.CallRead(ctx, panickingView{memstore.New(nil)}, udf.Info{}, udf.CodecRaw, []byte("gk"))
-	require.ErrorContains(t, err, "view is broken")
+	_, err := f.CallRead(ctx, panickingStore{memstore.New(nil)}, udf.Info{}, udf.CodecRaw, []byte("gk"))
+	require.ErrorContains(t, err, "store is broken")
 	out, err := f.CallRead(ctx, memstore.New(nil), udf.Info{}, udf.CodecRaw, []byte("=ok"))
 	require.NoError(t, err)
 	require.Equal(t, "ok", string(out.Result))

@@ -103,8 +103,8 @@ func (o *outOfBounds) Error() string {
 	return fmt.Sprintf("it gave the host %d bytes at %#x, which is outside of its memory of %d bytes", o.n, o.ptr, o.size)
 }
 
-// view returns a part of the guest's memory without copying it. It is valid until the guest runs again.
-func (m memory) view(ptr, n uint64) []byte {
+// slice returns a part of the guest's memory without copying it. It is valid until the guest runs again.
+func (m memory) slice(ptr, n uint64) []byte {
 	b, ok := m.Read(uint32(ptr), uint32(n))
 	if !ok {
 		panic(&outOfBounds{uint32(ptr), uint32(n), m.Size()})
@@ -112,9 +112,9 @@ func (m memory) view(ptr, n uint64) []byte {
 	return b
 }
 
-// read is view, and charges the guest for the bytes.
+// read is slice, and charges the guest for the bytes.
 func (m memory) read(ptr, n uint64) []byte {
-	b := m.view(ptr, n)
+	b := m.slice(ptr, n)
 	m.meter.charge(uint64(len(b)) / bytesPerFuel)
 	return b
 }
@@ -122,7 +122,7 @@ func (m memory) read(ptr, n uint64) []byte {
 // copyIn copies data into a buffer of the guest and returns the length of data. If data does not fit, it copies
 // nothing. It panics if the buffer is not within the guest's memory, even if it copies nothing.
 func (m memory) copyIn(ptr, n uint64, data []byte) uint64 {
-	if buf := m.view(ptr, n); len(data) <= len(buf) {
+	if buf := m.slice(ptr, n); len(data) <= len(buf) {
 		m.meter.charge(uint64(len(data)) / bytesPerFuel)
 		copy(buf, data)
 	}
@@ -140,7 +140,7 @@ func failed32() uint64 { return uint64(uint32(failed())) }
 
 func hostGet(e *env, m memory, stack []uint64) {
 	key := m.read(stack[0], stack[1])
-	m.view(stack[2], stack[3])
+	m.slice(stack[2], stack[3])
 	if !e.canRead() {
 		stack[0] = failed()
 		return
@@ -160,7 +160,7 @@ func hostGet(e *env, m memory, stack []uint64) {
 // hostGetMany looks up several keys in one call, which saves the cost of a call for each key.
 func hostGetMany(e *env, m memory, stack []uint64) {
 	keys := m.read(stack[0], stack[1])
-	m.view(stack[2], stack[3])
+	m.slice(stack[2], stack[3])
 	values, ok := e.getMany(keys, func() { m.meter.charge(hostFuel); m.meter.checkDeadline() })
 	if !ok {
 		stack[0] = failed()
@@ -180,7 +180,7 @@ func hostScanOpen(e *env, m memory, stack []uint64) {
 }
 
 func hostScanNext(e *env, m memory, stack []uint64) {
-	m.view(stack[1], stack[2])
+	m.slice(stack[1], stack[2])
 	if e.procedure != nil {
 		hostTxScanNext(e, m, stack)
 		return
@@ -269,7 +269,7 @@ func hostEmit(e *env, m memory, stack []uint64) {
 // hostError records an error that the guest reports. The last one counts. A result of tx_do without a message
 // stands for that refusal.
 func hostError(e *env, m memory, stack []uint64) {
-	msg := m.view(stack[1], stack[2])
+	msg := m.slice(stack[1], stack[2])
 	code := int64(stack[0])
 	if p := e.procedure; p != nil && len(msg) == 0 && p.refusals[code] != "" {
 		code, msg = 0, []byte(p.refusals[code])
@@ -282,7 +282,7 @@ func hostError(e *env, m memory, stack []uint64) {
 }
 
 func hostLog(e *env, m memory, stack []uint64) {
-	text := m.view(stack[0], stack[1])
+	text := m.slice(stack[0], stack[1])
 	kept := text[:min(len(text), maxLogText)]
 	m.meter.charge(uint64(len(kept)) / bytesPerFuel)
 	if e.log != nil {
@@ -300,7 +300,7 @@ func hostTimestamp(e *env, _ memory, stack []uint64) {
 }
 
 func hostCallID(e *env, m memory, stack []uint64) {
-	copy(m.view(stack[0], uint64(len(e.info.ID))), e.info.ID[:])
+	copy(m.slice(stack[0], uint64(len(e.info.ID))), e.info.ID[:])
 }
 
 func hostKey(e *env, m memory, stack []uint64) { stack[0] = m.copyIn(stack[0], stack[1], e.info.Key) }
@@ -310,7 +310,7 @@ func hostCaller(e *env, m memory, stack []uint64) {
 }
 
 func hostRandom(e *env, m memory, stack []uint64) {
-	b := m.view(stack[0], stack[1])
+	b := m.slice(stack[0], stack[1])
 	m.meter.charge(randomFuel * uint64(len(b)))
 	_, _ = e.random().Read(b) // never fails
 }

@@ -21,8 +21,8 @@ var refusalAnswers = map[string]int64{txops.CodeDuplicate: -4, txops.CodeNotFoun
 // hostTxDo runs an operation of package txops. An empty one copies the JSON of the previous result or refusal, so a guest
 // whose buffer was too small does not have to repeat a write.
 func hostTxDo(e *env, m memory, stack []uint64) {
-	op := m.view(stack[0], stack[1])
-	m.view(stack[2], stack[3])
+	op := m.slice(stack[0], stack[1])
+	m.slice(stack[2], stack[3])
 	stack[0] = failed()
 	if !e.transact(func(txn.Tx) error { return nil }) {
 		return

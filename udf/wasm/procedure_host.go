@@ -29,7 +29,7 @@ func (e *env) flags(flags uint64, known uint32) uint32 {
 
 func hostTxGet(e *env, m memory, stack []uint64) {
 	keyspace, key := m.txKey(stack)
-	m.view(stack[5], stack[6])
+	m.slice(stack[5], stack[6])
 	get := txn.Tx.Get
 	if e.flags(stack[4], shape.GetForUpdate) != 0 {
 		get = txn.Tx.GetForUpdate
@@ -52,7 +52,7 @@ func hostTxGet(e *env, m memory, stack []uint64) {
 
 func hostTxGetMany(e *env, m memory, stack []uint64) {
 	keys, err := e.unpackTxKeys(m.read(stack[0], stack[1]))
-	m.view(stack[2], stack[3])
+	m.slice(stack[2], stack[3])
 	e.fail(err)
 	m.meter.charge(hostFuel * uint64(len(keys)))
 	var values [][]byte

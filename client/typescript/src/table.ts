@@ -63,7 +63,7 @@ type Expiry = { /** The time to live in milliseconds. */ ttl?: number | undefine
 
 const readVerbs = new Set(["get", "get_many", "count", "list"]);
 
-/** The reading methods of a table, also in a view or a transaction. Read has the additional options of calls. */
+/** The reading methods of a table, also in `db.view` or a transaction. Read has the additional options of calls. */
 export class ReadRecords<T, Read = unknown> {
   readonly #runner: Runner;
   /** Returns a runner whose reads do not see the later writes of the transaction. */

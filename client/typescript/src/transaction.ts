@@ -49,7 +49,7 @@ export class Transaction {
   }
 }
 
-/** A keyspace in a view or a transaction, with the reading methods of a Keyspace. */
+/** A keyspace in `db.view` or a transaction, with the reading methods of a Keyspace. */
 export class ReadKeyspace {
   readonly #read: (operations: Fields[]) => Promise<unknown[]>;
   readonly name: string;

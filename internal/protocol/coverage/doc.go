@@ -16,8 +16,8 @@
 // write is counted. The same holds for a change of the voters, and the store that has logged it does not report the span.
 //
 // Without it: a range moves from the stores 1, 2 and 3 to 3, 4 and 5, and acknowledges a write there. Store 1 has not
-// heard of the change, and store 2 has logged it but not applied it. Both answer with slow clocks, and a view misses the
-// write.
+// heard of the change, and store 2 has logged it but not applied it. Both answer with slow clocks, and a snapshot
+// misses the write.
 //
 // Also enforced in raftstore/store_coverage.go.
 //

@@ -6,7 +6,7 @@ import (
 )
 
 // Validity returns the first and the last timestamp at which a snapshot is known to agree with the response to a
-// linearizable get. A node that does not know GetRequest.validity still vouches for the timestamp of its view.
+// linearizable get. A node that does not know GetRequest.validity still vouches for the timestamp at which it read.
 func Validity(resp *locuspb.Response) (from, until hlc.Timestamp) {
 	get := resp.GetGet()
 	from, until = hlc.Timestamp(resp.Timestamp), hlc.Timestamp(max(resp.Timestamp, get.GetValidUntil()))

@@ -1,4 +1,4 @@
-// Package memstore is an in-memory implementation of the store view and transaction of a call, for tests of
+// Package memstore is an in-memory implementation of the udf.StoreView and udf.StoreTx of a call, for tests of
 // functions. It is not safe for concurrent use, and enforces none of the limits of a real store.
 //
 // It imports only packages that "locus fn new" copies into a project, because package guesttest needs it there.

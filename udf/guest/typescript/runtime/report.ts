@@ -9,9 +9,9 @@ const maxFrames = 6;
 
 /** Returns "file:line" for a position in the bundle, unless that is in the SDK. sourcemap.go describes the table. */
 function locate(table: Uint8Array, line: number, column: number): string | undefined {
-  const view = new DataView(table.buffer);
-  const count = view.getUint32(0, true);
-  const field = (entry: number, i: number): number => view.getUint32(4 + 16 * entry + 4 * i, true);
+  const numbers = new DataView(table.buffer);
+  const count = numbers.getUint32(0, true);
+  const field = (entry: number, i: number): number => numbers.getUint32(4 + 16 * entry + 4 * i, true);
   let low = 0;
   for (let high = count; high - low > 1; ) {
     const middle = (low + high) >> 1;

@@ -50,7 +50,7 @@ class AsyncView:
 
 
 class AsyncReadKeyspace(AsyncReader):
-    """The reading methods of a keyspace in a view or a transaction."""
+    """The reading methods of a keyspace in `db.view` or a transaction."""
 
     def __init__(self, read: Callable[..., runtime.Returned[Any]], name: str) -> None:
         self.name = name

@@ -36,7 +36,7 @@ class Selection(Bounds, total=False):
 
 
 class ReadRecords(ABC, Generic[R]):
-    """The reading methods of a table, also in a view or a transaction."""
+    """The reading methods of a table, also in `db.view` or a transaction."""
 
     def get(self, key: Values, *, index: str | None = None) -> R | None:
         """Returns the record with a primary key, or with these values in a unique index, or None."""

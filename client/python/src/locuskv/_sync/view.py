@@ -51,7 +51,7 @@ class View:
 
 
 class ReadKeyspace(Reader):
-    """The reading methods of a keyspace in a view or a transaction."""
+    """The reading methods of a keyspace in `db.view` or a transaction."""
 
     def __init__(self, read: Callable[..., runtime.Returned[Any]], name: str) -> None:
         self.name = name
