@@ -507,7 +507,7 @@ func (q *sequencer) evaluate(cmds []*command, v *evalReader, desc *topology.Desc
 		return
 	}
 	if v.overlay != q.overlay {
-		invariant.Fail("range %s: the view still has the private overlay of a call (A4)", q.r.id)
+		invariant.Fail("range %s: the reader still has the private overlay of a call (A4)", q.r.id)
 	}
 	if len(cmds) == 1 && cmds[0].change != nil && len(b.answers) == 0 && !b.empty() {
 		invariant.Fail("range %s: a refused descriptor change has left writes (A2)", q.r.id)

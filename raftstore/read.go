@@ -394,7 +394,7 @@ func (v *readPoint) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestam
 		return nil, 0, err
 	}
 	if invariant.Enabled && found && rec.Timestamp > v.at {
-		invariant.Fail("range %s: a view at %s has a version from %s (D1, D4)", v.r.id, v.at, rec.Timestamp)
+		invariant.Fail("range %s: a read point at %s has a version from %s (D1, D4)", v.r.id, v.at, rec.Timestamp)
 	}
 	changed := rec.Timestamp
 	if !found {

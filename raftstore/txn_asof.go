@@ -103,10 +103,10 @@ func (q *lockedRead) read() {
 	}
 	if err == nil && len(held) == 0 {
 		if q.ts != 0 && v.at != q.ts {
-			invariant.Fail("range %s: a read at %s has a view at %s (I12)", r.id, q.ts, v.at)
+			invariant.Fail("range %s: a read at %s has a read point at %s (I12)", r.id, q.ts, v.at)
 		}
 		if q.ts == 0 && len(v.late) > 0 {
-			invariant.Fail("range %s: a view of the latest data has late writes (T10, T12)", r.id)
+			invariant.Fail("range %s: a read point of the latest data has late writes (T10, T12)", r.id)
 		}
 		q.done(v, nil)
 		return

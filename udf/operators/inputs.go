@@ -57,7 +57,7 @@ func (in *inputs) visitBatch(function string, batch []byte, visit func(*frame) e
 	if err := b.Add(batch); err != nil {
 		return udf.DamagedBatch(function, err)
 	}
-	return visitBlock(&columns.Block{Len: b.Len(), Columns: b.View(), Records: batch}, visit)
+	return visitBlock(&columns.Block{Len: b.Len(), Columns: b.Borrow(), Records: batch}, visit)
 }
 
 func (in *inputs) visitRecords(function string, batch []byte, visit func(*frame) error) error {

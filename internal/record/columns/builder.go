@@ -109,8 +109,8 @@ func (d *draft) read(f *Field, list []record, first int) {
 // Len returns the number of records since the last Reset or Finish.
 func (b *Builder) Len() int { return b.n }
 
-// View returns the columns without allocating. They have no bounds, and are valid until the builder is used again.
-func (b *Builder) View() []*Column {
+// Borrow returns the columns without allocating. They have no bounds, and are valid until the builder is used again.
+func (b *Builder) Borrow() []*Column {
 	for i := range b.drafts {
 		d := &b.drafts[i]
 		d.column = Column{n: b.n, words: words{w64: d.words}, texts: d.texts, offsets: d.offsets, rounded: d.rounded}
@@ -122,7 +122,7 @@ func (b *Builder) View() []*Column {
 // Finish returns compact columns that the caller owns, and resets the builder.
 func (b *Builder) Finish() []*Column {
 	out := make([]*Column, len(b.drafts))
-	for i, c := range b.View() {
+	for i, c := range b.Borrow() {
 		out[i] = c.compact()
 	}
 	b.Reset()

@@ -90,7 +90,7 @@ func (s *Schema) Batch(log Log, records []byte, use func(input []byte) error) er
 	if err := e.builder.Add(records); err != nil {
 		return err
 	}
-	b := &columns.Block{Len: e.builder.Len(), Columns: e.builder.View(), Records: records}
+	b := &columns.Block{Len: e.builder.Len(), Columns: e.builder.Borrow(), Records: records}
 	return use(e.encode(log, b, 0, b.Len))
 }
 
