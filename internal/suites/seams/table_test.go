@@ -61,7 +61,7 @@ func TestTable(t *testing.T) {
 		t.Run(col.name, func(t *testing.T) {
 			t.Parallel()
 			if col == erasure {
-				testflag.SoakOnly(t, "runs all rows for more than an hour of fake time") // as does ".ci/run erasure"
+				testflag.SoakOnly(t, "runs all rows for more than an hour of fake time") // ".ci/run erasure" runs it
 			}
 			for _, together := range clusters(col, selected) {
 				synctest.Test(t, func(t *testing.T) { runColumn(t, col, together) })
