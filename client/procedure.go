@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Home is the target of a call to a procedure. Keyspace.Home makes it.
+// Home is the target of a call to a procedure or view. Keyspace.Home makes it.
 type Home struct {
 	ks  *Keyspace
 	key []byte

@@ -19,7 +19,7 @@ import (
 
 // Subscribe yields the result of a view, and again whenever it changes, until the loop is left or ctx ends. The target
 // is a *DB, a Home or an App. The first result reflects every write that was acknowledged before the loop began.
-// Results never go back in time, and no two in a row are equal. A slow loop skips to the newest result.
+// Results go back in time only with a restore, and no two in a row are equal. A slow loop skips to the newest result.
 //
 // If the view fails on some state of the data, for example with *FunctionError or because one of its keyspaces is
 // missing, that error is yielded like a result, and the subscription continues if the loop does. Any other error is

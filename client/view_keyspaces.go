@@ -15,7 +15,7 @@ import (
 
 // View is DB.ViewAvailable for a function that reads only some keyspaces. As long as the ranges of those keyspaces
 // answer, it asks no other ranges. It returns the snapshot's timestamp even if f fails. If a read finds that a keyspace
-// has been replaced, f runs again, because the timestamp is fresh only for the keyspace that was replaced.
+// has been replaced, f runs again, because the timestamp is fresh only for the old keyspace.
 func (r raw) View(ctx context.Context, o rawclient.ViewOptions, f func(*ReadTx) error) (at Timestamp, err error) {
 	asked := make([]keys.Layout, len(o.Keyspaces))
 	_, err = r.db.runReadTx(ctx, f, func(tx *ReadTx) (err error) {

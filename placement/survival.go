@@ -79,8 +79,8 @@ func (d *core) listLosses(l *listing, r *plannedRange) {
 }
 
 // worstLoss describes the zone (if ofZone) or the region whose loss would leave the most exposed ranges without a
-// majority. If no such loss would stop any range, the result is empty. It is nil if that is not certain, because a
-// range has not been reported, or a store that is not dead has no label of that level.
+// majority. If it finds no such loss, it returns an empty result, or nil if it cannot be certain: a range has not been
+// reported, or a store that is not dead has no label of that level.
 func (d *core) worstLoss(ofZone bool) *locuspb.DomainLoss {
 	loss := &locuspb.DomainLoss{}
 	var worstExposed, worstConfined *rangeList

@@ -24,12 +24,13 @@ func (q *Queue) PollBatch(ctx context.Context, limit int, d time.Duration) ([]*J
 }
 
 // AckBatch acknowledges several deliveries. Each receipt is a result of Receipt.Text. It returns the receipts of the
-// deliveries that had already ended.
+// deliveries that had already ended. It ignores an idempotency key.
 func (q *Queue) AckBatch(ctx context.Context, receipts []string) (ended []string, _ error) {
 	return q.settleBatch(ctx, receipts, queuefmt.Request{Op: queuefmt.Ack})
 }
 
-// ExtendBatch is like AckBatch, but makes the visibility timeouts expire d from now.
+// ExtendBatch makes the visibility timeouts of several deliveries expire d from now. It takes and returns receipts as
+// AckBatch does.
 func (q *Queue) ExtendBatch(ctx context.Context, receipts []string, d time.Duration) (ended []string, _ error) {
 	return q.settleBatch(ctx, receipts, queuefmt.Request{Op: queuefmt.Extend, Millis: queuefmt.Millis(d)})
 }

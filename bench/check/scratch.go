@@ -62,7 +62,7 @@ func Remove(ctx context.Context, db *client.DB, name string) (found int, err err
 	// An interrupted run may still have the creation of a keyspace under way, so the last pass must find nothing.
 	for {
 		var n int
-		// If Poll gives up, err has the error of the last attempt.
+		// A missing permission is not retried. If Poll gives up, err has the error of the last attempt.
 		_ = Poll(ctx, removalPatience, func() (bool, error) {
 			n, err = dropScratch(ctx, db, name)
 			return err == nil || errors.Is(err, client.ErrPermission), err

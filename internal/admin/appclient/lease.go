@@ -100,8 +100,8 @@ func Deploying(ctx context.Context, db *client.DB, app string) (bool, error) {
 	return err == nil && now.Time().Sub(beat.Timestamp.Time()) < missedBeats*heartbeat, err
 }
 
-// acquire takes the lease if it is free, or once its holder has missed enough heartbeats. It returns ErrBusy as soon as
-// the holder's heartbeat changes.
+// acquire takes the lease if it is free at first, or once its holder has missed enough heartbeats. It returns ErrBusy
+// as soon as the holder shows that it is alive, by a heartbeat or by releasing the lease.
 func (d *deploy) acquire(ctx context.Context, id []byte) error {
 	var lastBeat []byte
 	for missed := 0; ; missed++ {

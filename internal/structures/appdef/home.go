@@ -9,7 +9,7 @@ import (
 )
 
 // Home returns the home key of a call, given Function.Partition and the JSON of the argument. The key is also the
-// prefix of its partition.
+// prefix of its partition. A function without a partition has the home appfmt.Reserved.
 func Home(partition tables.Field, argument []byte) ([]byte, error) {
 	if partition.Name == "" {
 		return []byte(appfmt.Reserved), nil

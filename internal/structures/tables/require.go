@@ -18,7 +18,7 @@ import (
 // then on, no write adds a record without the field, or removes the field. A record that lacks it already can still be
 // changed, so an interrupted call does not stop an application.
 //
-// Without it: a record without the field is inserted behind the check.
+// Without it: a record without the field is inserted where the check has already passed.
 //
 // Tests: in internal/suites/tables, TestT60….
 func (t *Table) Require(ctx context.Context, run Runner, fields []string) error {
@@ -112,7 +112,6 @@ func (t *Table) findLacking(ctx context.Context, run Runner, fields []string) er
 			return err
 		})
 
-		// A record that lacks a field takes precedence over err. There are no rows if Step has failed.
 		for _, r := range rows {
 			if i := slices.IndexFunc(fields, r.lacks); i >= 0 {
 				reason := fmt.Errorf("it lacks the field %q; set it in all records before requiring it", fields[i])

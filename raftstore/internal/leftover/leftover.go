@@ -35,7 +35,7 @@ type Survey struct {
 	// Ranges has the ranges that need a log entry to catch up with the barrier, or to delete expired records or
 	// sessions.
 	Ranges []ids.RangeID
-	// Key is the global key of one of the key records among the leftovers.
+	// Key is the global key of one leftover key record, if there is any.
 	Key []byte
 	// Backlog says that a restored job has old changes to handle, which are kept for as long as the job is paused.
 	Backlog bool

@@ -47,7 +47,7 @@ func partitionOf(t reflect.Type, o Options) (p partitionField) {
 	return p
 }
 
-// check returns an error if the argument's field does not name the partition of the call.
+// check returns an error if the argument's field is a string or an integer that differs from the call's partition.
 func (p partitionField) check(ctx context.Context, argument any) error {
 	if p.index == nil {
 		return nil

@@ -29,9 +29,8 @@ type Sieve struct {
 
 // All yields each entry, and whether it is dead. The results count only if Err is nil afterwards.
 //
-// NB: a compaction may already have dropped the version that replaced an entry, in favour of one above s.Version. So
-// any version up to the discard sequence counts as a replacement, and that sequence is read after the tables are
-// collected.
+// NB: a compaction may already have dropped an entry's successor, and left only a version above s.Version. So any
+// version up to the discard sequence counts as a replacement, and that sequence is read after the tables are collected.
 func (s *Sieve) All(yield func(e *tablefile.Entry, dead bool) bool) {
 	span := CursorOptions{
 		Start: y.ParseKey(s.Table.Smallest()),

@@ -14,7 +14,8 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 )
 
-// lastRunWait is how long a cancellation waits for the first attempt of a run that the schedule has already counted.
+// lastRunWait is how long a cancellation waits for a task's first attempt, because a schedule has already counted
+// that run.
 const lastRunWait = 2 * time.Second
 
 // Replace implements jobs.Cluster. It cancels the tasks of a trigger or schedule before the record says that the job is

@@ -32,7 +32,7 @@ func (r *reads) add(span keys.Span, expires hlc.Timestamp) {
 	}
 }
 
-// widen returns disjoint spans in key order that cover the given ones, which it overwrites. While there are more than
+// widen returns disjoint spans in key order that cover the given ones. It reuses the slice. While there are more than
 // limit, it joins neighbors with ever shorter common prefixes. It never joins two keyspaces.
 func widen(spans []keys.Span, limit int) []keys.Span {
 	spans = slices.DeleteFunc(spans, keys.Span.Empty)

@@ -16,8 +16,8 @@ import (
 	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
-// A round trip is reported for linkLifetime after it was measured, and a sync for syncLifetime. The former is longer
-// because the stores of a large cluster probe their peers in turn.
+// A round trip is reported for linkLifetime after it was measured, and the syncs for syncLifetime after the newest of
+// them. The former is longer because the stores of a large cluster probe their peers in turn.
 const linkLifetime, syncLifetime = 20 * time.Second, 8 * time.Second
 
 // Meter collects the measurements of a node. The zero value is ready for concurrent use.
@@ -73,8 +73,8 @@ func (m *Meter) Probe(ctx context.Context, fs vfs.FS, name string, members func(
 	}
 }
 
-// Report returns the shortest of the latest syncs, and the round trips to the members. From then on, RoundTrip ignores
-// all other peers.
+// Report returns the shortest of the latest three syncs, or 0 until there are three, and the round trips to the
+// members. From then on, RoundTrip ignores all other peers.
 func (m *Meter) Report(members []*locuspb.NodeInfo) *locuspb.NodeSpeed {
 	m.mu.Lock()
 	defer m.mu.Unlock()
