@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -140,6 +141,26 @@ func (c *testCluster) requireCounts(client *testClient) {
 
 // loseKeyspace makes the keyspace "solo" with one replica, calls before, and crashes the node of that replica.
 func (c *testCluster) loseKeyspace(ctx context.Context, db *client.DB, before func()) (solo keys.Layout, store client.StoreID) {
+	// A new keyspace splits off the last range, and inherits its learners. With one replica, such a learner counts as a
+	// move, which waits 11 minutes until its target can be read as far back as its source (rule C9).
+	eventually(c.t, "three voters of each range, and nothing left to balance", func() bool {
+		ranges, err := db.Ranges(ctx)
+		counts := map[client.StoreID]int{}
+		for _, r := range ranges {
+			if len(r.Replicas) != 3 {
+				return false
+			}
+			for _, replica := range r.Replicas {
+				if replica.Role != "voter" {
+					return false
+				}
+				counts[replica.Store]++
+			}
+		}
+		sorted := slices.Sorted(maps.Values(counts))
+		return err == nil && len(sorted) == len(c.nodes()) && sorted[len(sorted)-1]-sorted[0] <= 1
+	})
+
 	require.NoError(c.t, db.CreateKeyspace(ctx, "solo", client.KeyspaceOptions{Replicas: 1}))
 	admin := newTestClient(c.t, c.nodes)
 	eventually(c.t, "one replica of the keyspace, and three of the others", func() bool {
