@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -48,16 +49,20 @@ func TestStuckTransactionIsShown(t *testing.T) {
 		t.Cleanup(func() { t.Log("last placement:", explained) })
 		eventually(t, "two ranges with one replica each, on different stores", func() bool {
 			ranges, _ := ks.Ranges(ctx)
+			waiting := 0 // the ranges whose move waits for rule C9
 			ranges = slices.DeleteFunc(ranges, func(r client.RangeInfo) bool {
 				e, err := db.ExplainRange(ctx, r.ID)
-				explained[r.ID] = fmt.Sprintf("%v, next: %q, error: %v", r.Replicas, e.Next, err)
+				explained[r.ID] = fmt.Sprintf("%v, next: %q, waits: %q, error: %v", r.Replicas, e.Next, e.Waits, err)
+				if strings.Contains(e.Waits, "can be read as far back") {
+					waiting++
+				}
 				return err != nil || e.Next != "" || len(r.Replicas) != 1 || r.Leaseholder == 0
 			})
 			i := slices.IndexFunc(ranges, func(r client.RangeInfo) bool { return r.Leaseholder != ranges[0].Leaseholder })
 			if i > 0 {
 				from, to = ranges[0], ranges[i]
-			} else if len(ranges) > len(layout.SplitAt) {
-				// All ranges have settled on one store. If followers lagged during the creation or the driver failed over, only
+			} else if len(ranges)+waiting > len(layout.SplitAt) {
+				// All ranges stay on one store. If followers lagged during the creation or the driver failed over, only
 				// that store is known to have their whole history, and they stay there for a retention window (rule C9).
 				require.NoError(t, db.DropKeyspace(ctx, "one"))
 				require.NoError(t, db.CreateKeyspace(ctx, "one", layout))
