@@ -63,6 +63,7 @@ func (n *native) CallProcedure(ctx context.Context, tx txn.Tx, info Info, codec 
 		return Outcome{}, err
 	}
 	g := NewProcedureGuard(n.name, &n.can, tx, 0, 0)
+	g.timed = true
 	ctx = shape.WithInfo(ctx, func() Info { return info })
 	began := time.Now()
 	result, err := n.protect(ctx, func() ([]byte, error) { return n.procedure(ctx, g, arg) })

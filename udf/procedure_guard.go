@@ -25,7 +25,9 @@ type ProcedureGuard struct {
 	undo  *undolog.Log // a pointer like wrapper, so that the type stays comparable
 
 	failed error // the wrapper's mutex guards this field and those below
-	// waited is the time spent in the transaction, and entered is when the current access began.
+	// waited is the time spent in the transaction, and entered is when the current access began. They are kept only if
+	// timed is set, because a guest has fuel instead, and two readings of the clock cost more than the checks.
+	timed   bool
 	waited  time.Duration
 	entered time.Time
 }
@@ -36,7 +38,9 @@ type wrapper = fulltx.Wrapper // keeps the embedded field private
 func NewProcedureGuard(function string, can *Capabilities, tx txn.Tx, maxReads, maxWrites uint64) *ProcedureGuard {
 	g := new(guardHooks)
 	g.tx = fulltx.Wrap(tx, g)
-	g.ProcedureGuard = ProcedureGuard{wrapper: &g.tx, rules: NewGuard(function, can, nil, nil, maxReads, maxWrites), undo: new(undolog.Log)}
+	g.wrapper = &g.tx
+	g.rules = NewGuard(function, can, nil, nil, maxReads, maxWrites)
+	g.undo = &g.log
 	return &g.ProcedureGuard
 }
 
@@ -55,12 +59,16 @@ func (g *ProcedureGuard) End() error {
 // guardHooks keeps the hooks out of the guard's public methods.
 type guardHooks struct {
 	ProcedureGuard
-	tx fulltx.Wrapper // is here to save an allocation
+	// These are here to save their allocations.
+	tx  fulltx.Wrapper
+	log undolog.Log
 }
 
 func (g *guardHooks) Before(a *fulltx.Access) error {
 	if g.failed == nil {
 		g.failed = a.Each(g.admit)
+	}
+	if g.timed && g.failed == nil {
 		g.entered = time.Now()
 	}
 	return g.failed
@@ -73,7 +81,9 @@ func (g *guardHooks) After(a *fulltx.Access, err error) error {
 	} else if a.Kind == fulltx.Read || a.Kind == fulltx.ReadNext {
 		g.failed = g.rules.count("read", &g.rules.reads, g.rules.maxReads, a.Size())
 	}
-	g.waited += time.Since(g.entered)
+	if g.timed {
+		g.waited += time.Since(g.entered)
+	}
 	return g.failed
 }
 

@@ -12,6 +12,7 @@ var _ map[ProcedureGuard]bool // the type must stay comparable
 
 func TestProcedureGuardRefusesAnUnknownKindOfAccess(t *testing.T) {
 	g := new(guardHooks)
+	g.tx = fulltx.Wrap(nil, g)
 	g.wrapper = &g.tx
 	err := g.Before(new(fulltx.Access))
 	require.ErrorIs(t, err, fulltx.ErrUnknownKind)

@@ -123,7 +123,7 @@ func TestDoWaitsWithoutWorkerOrTime(t *testing.T) {
 
 func TestDoUsesTheUndoLogOfTheGuard(t *testing.T) {
 	guard := udf.NewProcedureGuard("do", new(udf.Capabilities), nil, 0, 0)
-	require.Same(t, guard.UndoLog(), undolog.Of(&fuelHooks{env: &env{procedure: &procedureRun{tx: guard}}}))
+	require.Same(t, guard.UndoLog(), undolog.Of(&operation{env: &env{procedure: &procedureRun{tx: guard}}}))
 }
 
 // A new instance for each call would hold up the sequencer of the procedure's range.

@@ -12,42 +12,68 @@ import (
 // Wrapper is a Tx that calls hooks around each access to another transaction. It does not embed that transaction, so no
 // operation can bypass the hooks. An optional operation that the transaction lacks fails with errors.ErrUnsupported.
 //
+// Wrappers around wrappers form a chain. An access is described once, takes one lock, and passes all hooks of the chain,
+// so each further wrapper costs only the calls of its hooks.
+//
 // NB: the reads call the hooks without do, because the client tells the reads of a procedure apart by the top twelve
-// frames of their stacks, and up to four wrappers lie in between.
+// frames of their stacks.
 type Wrapper struct {
+	*chain
+	hooks Hooks
+	inner *Wrapper // the next one on the way to the transaction, or nil
+}
+
+// chain is the state that the wrappers around one transaction share.
+type chain struct {
 	tx     txn.Tx
-	hooks  Hooks
 	mu     sync.Mutex // is held while tx or hooks run, but not during the body of a scan's loop
 	access Access     // the current one, which is here to save an allocation
 }
 
 // Wrap returns a transaction that is safe for concurrent use, even if tx and hooks are not.
-func Wrap(tx txn.Tx, hooks Hooks) Wrapper { return Wrapper{tx: tx, hooks: hooks} }
+func Wrap(tx txn.Tx, hooks Hooks) Wrapper {
+	if inner, ok := tx.(*Wrapper); ok {
+		return Extend(inner, hooks)
+	}
+	return Wrapper{chain: &chain{tx: tx}, hooks: hooks}
+}
+
+// Wrapped is a transaction that embeds a Wrapper.
+type Wrapped interface {
+	Tx
+	self() *Wrapper
+}
+
+func (w *Wrapper) self() *Wrapper { return w }
+
+// Extend is Wrap for a transaction that overrides no method of its Wrapper, and whose chain can therefore be extended.
+func Extend(tx Wrapped, hooks Hooks) Wrapper {
+	inner := tx.self()
+	return Wrapper{chain: inner.chain, hooks: hooks, inner: inner}
+}
 
 // Mutex returns the lock under which w calls its hooks. It is not a method, because public types embed a Wrapper.
 func Mutex(w *Wrapper) *sync.Mutex { return &w.mu }
 
-// Find returns the outermost transaction that implements T, among tx and those that it wraps. T must only describe the
-// transaction, because its methods bypass the hooks.
+// Find returns the outermost transaction that implements T, among tx and the transaction of each chain within it. T must
+// only describe the transaction, because its methods bypass the hooks.
 func Find[T any](tx txn.Tx) (T, bool) {
 	found, ok := tx.(T)
-	if w, wraps := tx.(interface{ wrapped() txn.Tx }); wraps && !ok {
-		return Find[T](w.wrapped())
+	if w, wraps := tx.(Wrapped); wraps && !ok {
+		return Find[T](w.self().tx)
 	}
 	return found, ok
 }
-
-func (w *Wrapper) wrapped() txn.Tx { return w.tx }
 
 // Get implements txn.Tx.
 func (w *Wrapper) Get(keyspace string, key []byte) ([]byte, bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a := w.set(Access{Kind: Read, Keyspace: keyspace, Key: key})
-	err := w.hooks.Before(a)
+	err := w.before(a)
 	if err == nil {
 		a.Value, a.Found, err = w.tx.Get(a.Keyspace, key)
-		err = w.hooks.After(a, err)
+		err = w.after(a, err)
 	}
 	return unless(err, a.Value), unless(err, a.Found), err
 }
@@ -57,10 +83,10 @@ func (w *Wrapper) GetMany(keys ...txn.Key) ([][]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a := w.set(Access{Kind: Read, Batch: true, Keys: keys})
-	err := w.hooks.Before(a)
+	err := w.before(a)
 	if err == nil {
 		a.Values, err = w.tx.GetMany(a.Keys...)
-		err = w.hooks.After(a, err)
+		err = w.after(a, err)
 	}
 	return unless(err, a.Values), err
 }
@@ -70,14 +96,14 @@ func (w *Wrapper) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a := w.set(Access{Kind: Read, Reserve: true, Keyspace: keyspace, Key: key})
-	err := w.hooks.Before(a)
+	err := w.before(a)
 	if err == nil {
 		if a.Reserve {
 			a.Value, a.Found, err = w.tx.GetForUpdate(a.Keyspace, key)
 		} else {
 			a.Value, a.Found, err = w.tx.Get(a.Keyspace, key)
 		}
-		err = w.hooks.After(a, err)
+		err = w.after(a, err)
 	}
 	return unless(err, a.Value), unless(err, a.Found), err
 }
@@ -87,12 +113,12 @@ func (w *Wrapper) Expiry(keyspace string, key []byte) (at time.Time, err error) 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a := w.set(Access{Kind: Read, Metadata: true, Keyspace: keyspace, Key: key})
-	if err = w.hooks.Before(a); err == nil {
+	if err = w.before(a); err == nil {
 		err = errors.ErrUnsupported
 		if tx, ok := w.tx.(txn.Writer); ok {
 			at, err = tx.Expiry(a.Keyspace, key)
 		}
-		err = w.hooks.After(a, err)
+		err = w.after(a, err)
 	}
 	return unless(err, at), err
 }
@@ -102,21 +128,25 @@ func (w *Wrapper) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, err
 	return func(yield func(txn.Record, error) bool) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if err := w.hooks.Before(w.set(Access{Kind: ReadSpan, Keyspace: keyspace, Key: span.Start, End: span.End})); err != nil {
+		a := w.set(Access{Kind: ReadSpan, Keyspace: keyspace, Key: span.Start, End: span.End})
+		if err := w.before(a); err != nil {
 			w.pass(yield, txn.Record{}, err)
 			return
 		}
-		for r, err := range w.tx.Scan(w.access.Keyspace, span) {
-			err = w.hooks.After(w.set(Access{Kind: ReadNext, Keyspace: keyspace, Key: r.Key, Value: r.Value, Found: err == nil}), err)
+
+		keyspace := a.Keyspace // a hook may have replaced it
+		for r, err := range w.tx.Scan(keyspace, span) {
+			a := w.set(Access{Kind: ReadNext, Keyspace: keyspace, Key: r.Key, Value: r.Value, Found: err == nil})
+			err = w.after(a, err)
 			if !w.pass(yield, unless(err, r), err) {
 				return
 			}
-			if err := w.hooks.Before(w.set(Access{Kind: ReadNext, Keyspace: keyspace})); err != nil {
+			if err := w.before(w.set(Access{Kind: ReadNext, Keyspace: keyspace})); err != nil {
 				w.pass(yield, txn.Record{}, err)
 				return
 			}
 		}
-		if err := w.hooks.After(w.set(Access{Kind: ReadNext, Keyspace: keyspace}), nil); err != nil {
+		if err := w.after(w.set(Access{Kind: ReadNext, Keyspace: keyspace}), nil); err != nil {
 			w.pass(yield, txn.Record{}, err)
 		}
 	}
@@ -131,17 +161,20 @@ func (w *Wrapper) pass(yield func(txn.Record, error) bool, r txn.Record, err err
 
 // Put implements txn.Tx.
 func (w *Wrapper) Put(keyspace string, key, value []byte) error {
-	return w.do(&Access{Kind: Write, Keyspace: keyspace, Key: key, Value: value}, func() error { return w.tx.Put(w.access.Keyspace, key, value) })
+	a := Access{Kind: Write, Keyspace: keyspace, Key: key, Value: value}
+	return w.do(&a, func() error { return w.tx.Put(w.access.Keyspace, key, value) })
 }
 
 // Add implements txn.Tx.
 func (w *Wrapper) Add(keyspace string, key []byte, n int64) error {
-	return w.do(&Access{Kind: Add, Keyspace: keyspace, Key: key}, func() error { return w.tx.Add(w.access.Keyspace, key, n) })
+	a := Access{Kind: Add, Keyspace: keyspace, Key: key}
+	return w.do(&a, func() error { return w.tx.Add(w.access.Keyspace, key, n) })
 }
 
 // Delete implements txn.Tx.
 func (w *Wrapper) Delete(keyspace string, key []byte) error {
-	return w.do(&Access{Kind: Write, Keyspace: keyspace, Key: key}, func() error { return w.tx.Delete(w.access.Keyspace, key) })
+	a := Access{Kind: Write, Keyspace: keyspace, Key: key}
+	return w.do(&a, func() error { return w.tx.Delete(w.access.Keyspace, key) })
 }
 
 // Write implements txn.Writer.
@@ -169,10 +202,34 @@ func (w *Wrapper) do(a *Access, f func() error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.access = *a
-	if err := w.hooks.Before(&w.access); err != nil {
+	if err := w.before(&w.access); err != nil {
 		return err
 	}
-	return w.hooks.After(&w.access, f())
+	return w.after(&w.access, f())
+}
+
+// before calls Before of the hooks from the outside in. If one of them refuses the access, those that have admitted it
+// see the refusal as the transaction's error.
+func (w *Wrapper) before(a *Access) error {
+	err := w.hooks.Before(a)
+	if err != nil || w.inner == nil {
+		return err
+	}
+	if err = w.inner.before(a); err == nil {
+		return nil
+	}
+	if a.Kind == ReadSpan {
+		*a = Access{Kind: ReadNext, Keyspace: a.Keyspace}
+	}
+	return w.hooks.After(a, err)
+}
+
+// after calls After of the hooks from the inside out.
+func (w *Wrapper) after(a *Access, err error) error {
+	if w.inner != nil {
+		err = w.inner.after(a, err)
+	}
+	return w.hooks.After(a, err)
 }
 
 // set makes a the current access. The result is valid until the mutex is released.

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/memstore"
@@ -22,7 +23,7 @@ func begin(t *testing.T, function string, home []byte) (*Run, *memstore.Txn) {
 	b, err := Bind("shop", function, entries())
 	require.NoError(t, err)
 	tx := memstore.Keyspaces{}.Begin()
-	return b.Begin(tx, home), tx
+	return b.Begin(new(fulltx.Wrap(tx, noHooks{})), home), tx
 }
 
 func get(keyspace string, key ...any) func(*Run) error {

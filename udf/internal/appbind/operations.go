@@ -18,7 +18,7 @@ import (
 )
 
 // Do is op.Run with relative names, and with the operation call.later. tx is the transaction that Begin got, or wraps it.
-func (r *Run) Do(tx fulltx.Tx, op *txops.Op) (json.RawMessage, error) {
+func (r *Run) Do(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) {
 	switch {
 	case op.Op == "call.later":
 		return json.RawMessage("null"), r.later(tx, op)
@@ -33,7 +33,7 @@ func (r *Run) Do(tx fulltx.Tx, op *txops.Op) (json.RawMessage, error) {
 
 // queueTx implements queuefmt.AppTx.
 type queueTx struct {
-	fulltx.Tx
+	fulltx.Wrapped
 	run *Run
 }
 
@@ -41,7 +41,7 @@ func (t *queueTx) AppQueues() (app string, queues []string, reserved bool) {
 	return t.run.b.app, t.run.b.definition.Queues, string(t.run.partition) == appfmt.Reserved
 }
 
-func (r *Run) onTable(tx txn.Tx, op *txops.Op) (json.RawMessage, error) {
+func (r *Run) onTable(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) {
 	op.Table = appfmt.Resolve(r.b.app, op.Table)
 	op.Verbatim = true
 	app, name, _ := appfmt.Split(op.Table)
@@ -52,7 +52,7 @@ func (r *Run) onTable(tx txn.Tx, op *txops.Op) (json.RawMessage, error) {
 		return op.Run(tx)
 	}
 	confined := &confinedTx{run: r, table: name, writes: op.Writes(), undo: undolog.Of(tx)}
-	confined.Wrapper = fulltx.Wrap(tx, confined)
+	confined.Wrapper = fulltx.Extend(tx, confined)
 	result, err := op.Run(confined)
 	if refusal, ok := err.(*txops.Refusal); ok && refusal.Index != "" { // the existing record may be in another partition
 		refusal.Existing = ""
