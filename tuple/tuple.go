@@ -82,6 +82,17 @@ func Append(b []byte, elements ...any) ([]byte, error) {
 	return b, nil
 }
 
+// AppendString is Append for one string, which may be given as its bytes. Unlike Append, it never allocates for the element.
+func AppendString[S string | []byte](b []byte, s S) []byte {
+	return appendEscaped(append(b, tagString), s)
+}
+
+// AppendUint is like AppendString for an integer that is not negative.
+func AppendUint(b []byte, u uint64) []byte {
+	n := byteLen(u)
+	return appendLowBytes(append(b, byte(tagZero+n)), u, n)
+}
+
 // Span returns the interval [start, end) of all tuples that begin with the given elements, including the prefix itself.
 // Elements match whole: the span of ("ann") contains ("ann", 1), but not ("anna").
 func Span(prefix ...any) (start, end []byte, err error) {
@@ -104,13 +115,13 @@ func appendElement(b []byte, e any) (_ []byte, ok bool) {
 		n := byteLen(magnitude)
 		return appendLowBytes(append(b, byte(tagZero-n)), ^magnitude, n), true
 	case v.CanInt():
-		return appendUint(b, uint64(v.Int())), true
+		return AppendUint(b, uint64(v.Int())), true
 	case v.CanUint():
-		return appendUint(b, v.Uint()), true
+		return AppendUint(b, v.Uint()), true
 	case v.CanFloat():
 		return binary.BigEndian.AppendUint64(append(b, tagFloat), orderedBits(v.Float())), true
 	case v.Kind() == reflect.String:
-		return appendEscaped(append(b, tagString), v.String()), true
+		return AppendString(b, v.String()), true
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
 		return appendEscaped(append(b, tagBytes), v.Bytes()), true
 	case v.Kind() == reflect.Array && v.CanConvert(reflect.TypeFor[UUID]()):
@@ -125,11 +136,6 @@ func appendElement(b []byte, e any) (_ []byte, ok bool) {
 }
 
 func byteLen(u uint64) int { return (bits.Len64(u) + 7) / 8 }
-
-func appendUint(b []byte, u uint64) []byte {
-	n := byteLen(u)
-	return appendLowBytes(append(b, byte(tagZero+n)), u, n)
-}
 
 func appendLowBytes(b []byte, u uint64, n int) []byte {
 	for i := n - 1; i >= 0; i-- {

@@ -45,7 +45,7 @@ func (s Spec) Adapt(record []byte) []byte {
 		at, _ := lookup(record, f.Name)
 
 		// A cell of a CSV file has an array as a string that contains its JSON.
-		quotedArray := f.Array && bytes.HasPrefix(at.raw, []byte(`"[`)) && json.Valid(rawjson.Unquote(at.raw))
+		quotedArray := f.Array && bytes.HasPrefix(at.raw, []byte(`"[`)) && rawjson.Valid(rawjson.Unquote(at.raw))
 		if quotedArray {
 			record = Field{}.rewrite(record, at.raw, rawjson.Unquote)
 			at, _ = lookup(record, f.Name)
@@ -67,7 +67,7 @@ func (f Field) adapt(value []byte) []byte {
 	if !ok {
 		return value
 	}
-	if raw := f.fromText(text); json.Valid(raw) {
+	if raw := f.fromText(text); rawjson.Valid(raw) {
 		if _, err := f.decode(raw); err == nil {
 			return raw
 		}

@@ -124,10 +124,20 @@ func (a area) contains(key []byte) bool {
 	return ok
 }
 
-// logical is the inverse of place.
+// logical is the inverse of place. Its result may be a part of the key.
 func (a area) logical(key []byte) []byte {
 	partition, rest, _ := a.split(key)
+	if partition == nil {
+		return slices.Clip(rest)
+	}
 	return slices.Concat(partition, rest)
+}
+
+// holds reports whether a stored key is that of a logical key.
+func (a area) holds(key, logical []byte) bool {
+	partition, rest, inside := a.split(key)
+	own, begins := bytes.CutPrefix(logical, partition)
+	return inside && begins && bytes.Equal(own, rest)
 }
 
 // page reads up to s.Limit keys of a span, and returns those in the area. If more is set, rest has yet to be read, even
@@ -189,8 +199,12 @@ func (a area) beyond(s txn.Span, key []byte) txn.Span {
 	return s
 }
 
+// usualRecords is room for the result of most scans.
+const usualRecords = 8
+
 // collect reads a span, which must have a limit. No value in the result is nil.
 func collect(r txn.Reader, keyspace string, s txn.Span) (records []txn.Record, _ error) {
+	records = make([]txn.Record, 0, min(s.Limit, usualRecords))
 	err := scanUntil(r, keyspace, s, func(record txn.Record) bool {
 		records = append(records, record)
 		return false

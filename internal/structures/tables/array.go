@@ -46,12 +46,12 @@ func (f Field) elements(object []byte, sparse bool) (packed [][]byte, _ error) {
 		if string(raw) == "null" {
 			continue
 		}
-		v, err := f.decode(raw)
+		element, err := f.appendElement(nil, raw)
 		if err != nil {
 			return nil, fmt.Errorf("each element of %w", err)
 		}
-		if !sparse || !f.empty(v) {
-			packed = append(packed, tuple.MustPack(v))
+		if !sparse || !f.empty(element) {
+			packed = append(packed, element)
 		}
 	}
 
@@ -71,7 +71,7 @@ func (t *Table) indexValues(r *Row, x *Index) ([][]byte, error) {
 	if array >= 0 {
 		scalars = slices.Concat(x.Fields[:array], x.Fields[array+1:])
 	}
-	packed, omitted, err := t.pack(r, scalars, x.Sparse)
+	packed, omitted, err := t.pack(make([]byte, 0, usualKeyBytes), r, scalars, x.Sparse)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (t *Table) indexValues(r *Row, x *Index) ([][]byte, error) {
 // row and the query, so a cursor need not remember the rows of earlier pages.
 //
 // REQUIRES: p.repeats is set.
-func (p plan) metEarlier(row *Row, entry []byte) bool {
+func (p *plan) metEarlier(row *Row, entry []byte) bool {
 	// The entries of a row differ only in the array's element, which lies between before and after.
 	array := p.by.ArrayField()
 	before, rest, _ := tuple.Cut(p.area().logical(entry), array)

@@ -184,7 +184,7 @@ func (c *checker) passEntries(tx txn.Reader, a area, start []byte, limit int) (n
 		if x := indexOf(e.Key); x != nil && x.State == Dropping {
 			continue
 		} else if x != nil {
-			if r := c.rowAt(records[i].Key, records[i].Value); hasEntry(c.storedEntries(r, x), e.Key) {
+			if r := c.rowAt(records[i].Key, records[i].Value); c.belongsAt(r, x, e.Key) {
 				c.noteEntry(x, r, e.Key)
 				continue
 			}

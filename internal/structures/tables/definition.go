@@ -77,6 +77,7 @@ type definition struct {
 	raw        []byte
 	spec       Spec
 	names      []string // of spec
+	primary    Index    // has the fields of the primary key
 	rows       area
 	defaultTTL time.Duration
 	indexes    []*index // in the order of stored.Indexes
@@ -139,6 +140,7 @@ func (t *Table) parseAnew(raw []byte) *definition {
 		Key: key.Fields, TTL: d.TTL, Protected: d.Protected, Opaque: d.Opaque, Required: d.Required,
 		Colocated: d.Colocated, Moving: d.Moving, boundary: d.Boundary,
 	}
+	d.primary = Index{Fields: key.Fields}
 	d.rows = t.recordsIn(d.spec)
 	for _, s := range d.Indexes {
 		described, ok := parseShape(s.Shape)

@@ -16,6 +16,17 @@ var (
 	ErrIndexNotReady = errors.New("table: index not ready")
 )
 
+// notFoundError is ErrNotFound for a primary key. Many callers expect it, so its text is made only on demand.
+type notFoundError struct {
+	table string
+	key   []byte
+}
+
+func (e *notFoundError) Error() string {
+	return fmt.Sprintf("%v: %s: %s", ErrNotFound, e.table, FormatKey(e.key))
+}
+func (e *notFoundError) Unwrap() error { return ErrNotFound }
+
 // DuplicateError means that two records would have the same primary key, or the same values in a unique index.
 type DuplicateError struct {
 	Table    string

@@ -77,7 +77,7 @@ func (p plan) positionsOf(r txn.Reader, values []any) ([]txn.Record, error) {
 }
 
 // checkLookup returns an error unless values identify at most one record in the plan's index.
-func (p plan) checkLookup(values []any) error {
+func (p *plan) checkLookup(values []any) error {
 	if !p.by.Unique || len(values) != len(p.by.Fields) {
 		return p.Errorf(ErrInvalid,
 			"a lookup needs a unique index and a value for each field; %q is %s", p.by.Name, p.by.Shape())

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
@@ -33,12 +34,13 @@ func (q Query) Small() bool { return q.Limit < smallBatch && q.Offset == 0 }
 // plan is the span that a query reads.
 type plan struct {
 	scope
-	by     *index // nil for the primary key
-	equal  []byte // the packed values of Query.Equal
-	span   txn.Span
-	whole  txn.Span // the span before a cursor or an offset has shortened it
-	digest []byte   // identifies the query in its cursors
-	began  undolog.Mark
+	by    *index // nil for the primary key
+	equal []byte // the packed values of Query.Equal
+	span  txn.Span
+	whole txn.Span // the span before a cursor or an offset has shortened it
+	start bound    // of the query
+	end   bound
+	began undolog.Mark
 	// bounded is the field that has a bound, and zeros is the logical prefix of the keys in which that field is zero. Records
 	// without the field are among them, but are within no bounds. zeros is nil if the query has no bound.
 	bounded Field
@@ -48,7 +50,10 @@ type plan struct {
 	repeats     bool // a record can have several entries in the span
 }
 
-func (p plan) area() area {
+// bound is a bound of a query: some packed elements, and nothing or afterAll.
+type bound struct{ logical, suffix []byte }
+
+func (p *plan) area() area {
 	if p.by == nil {
 		return p.records()
 	}
@@ -56,16 +61,16 @@ func (p plan) area() area {
 }
 
 // cursorArea returns the area whose keys the cursors have. It does not depend on the layout, so they outlast Partition.
-func (p plan) cursorArea() area {
+func (p *plan) cursorArea() area {
 	if p.by == nil {
 		return p.spread()
 	}
 	return p.by.spread
 }
 
-func (p plan) order() *Index {
+func (p *plan) order() *Index {
 	if p.by == nil {
-		return &Index{Fields: p.spec.Key}
+		return &p.primary
 	}
 	return &p.by.Index
 }
@@ -130,11 +135,12 @@ func (s scope) liveIndex(name string) (*index, error) {
 	return nil, s.Errorf(ErrInvalid, "it has no index %q; its indexes are %q", name, names)
 }
 
-// narrow sets the span and the digest.
-func (p *plan) narrow(q Query) error {
-	given := func(bound any) bool { return reflect.Indirect(reflect.ValueOf(bound)).IsValid() }
-	lower, upper := given(q.From) || given(q.After), given(q.Through) || given(q.Before)
-	equal, err := p.packValues(p.order(), q.Equal)
+// narrow sets the span.
+func (p *plan) narrow(q Query) (err error) {
+	fields := p.order().Fields
+	lower := given(q.From) || given(q.After)
+	upper := given(q.Through) || given(q.Before)
+	p.equal, err = p.packValues(p.order(), q.Equal)
 	switch {
 	case err != nil:
 		return err
@@ -142,49 +148,85 @@ func (p *plan) narrow(q Query) error {
 		return errors.New("the limit is negative")
 	case q.Offset < 0:
 		return errors.New("the offset is negative")
-	case given(q.From) && given(q.After) || given(q.Through) && given(q.Before):
+	case given(q.From) && given(q.After), given(q.Through) && given(q.Before):
 		return errors.New("a query has at most one lower and one upper bound")
-	case (lower || upper) && len(q.Equal) == len(p.order().Fields):
+	case (lower || upper) && len(q.Equal) == len(fields):
 		return errors.New("the query has a bound, but its list of equal values leaves no field for it")
 	}
-	for i, value := range unpacked(equal) {
-		if f := p.order().Fields[i]; p.mapping == nil && f.Missing != Null && sameElement(value, f.Zero()) {
+
+	// Only a handle without a mapping warns of records that lack a field.
+	rest := p.equal
+	for _, f := range fields[:len(q.Equal)] {
+		var element []byte
+		element, rest, _ = tuple.Cut(rest, 1)
+		if p.mapping == nil && f.standsForMissing(element) {
 			p.fixedAtZero = append(p.fixedAtZero, f)
 		}
 	}
-	a, cursors := p.area(), p.cursorArea()
-	p.equal = equal
+
+	p.start = bound{p.equal, nil}
+	p.end = bound{p.equal, afterAll}
 	if lower || upper {
-		p.bounded = p.order().Fields[len(q.Equal)]
-		p.zeros = slices.Concat(equal, tuple.MustPack(p.bounded.Zero()))
-	}
-	type bound struct{ logical, suffix []byte }
-	start, end := bound{equal, nil}, bound{equal, afterAll}
-	for _, b := range []struct {
-		value  any
-		key    *bound
-		suffix []byte
-	}{{q.From, &start, nil}, {q.After, &start, afterAll}, {q.Through, &end, afterAll}, {q.Before, &end, nil}} {
-		if given(b.value) {
-			v, err := p.convert(p.bounded, b.value)
-			if err != nil {
-				return err
-			}
-			*b.key = bound{slices.Concat(equal, tuple.MustPack(v)), b.suffix}
+		p.bounded = fields[len(q.Equal)]
+		p.zeros = slices.Concat(p.equal, packedZeros[p.bounded.Type])
+		err := cmp.Or(
+			p.setBound(&p.start, q.From, nil),
+			p.setBound(&p.start, q.After, afterAll),
+			p.setBound(&p.end, q.Through, afterAll),
+			p.setBound(&p.end, q.Before, nil),
+		)
+		if err != nil {
+			return err
 		}
 	}
-	p.span = txn.Span{Start: later(a.bound(start.logical, start.suffix), a.first), End: a.bound(end.logical, end.suffix), Reverse: q.Reverse}
-	digest := sha256.Sum256(tuple.MustPack(cursors.keyspace,
-		cursors.bound(start.logical, start.suffix), cursors.bound(end.logical, end.suffix), q.Reverse))
-	p.digest = digest[:8]
-	p.whole, p.repeats = p.span, p.order().ArrayField() >= len(q.Equal)
+
+	a := p.area()
+	p.span = txn.Span{
+		Start:   later(a.bound(p.start.logical, p.start.suffix), a.first),
+		End:     a.bound(p.end.logical, p.end.suffix),
+		Reverse: q.Reverse,
+	}
+	p.whole = p.span
+	p.repeats = p.order().ArrayField() >= len(q.Equal)
 	if err := p.resume(q.Cursor); err != nil {
 		return err
 	}
-	if afterNull := a.bound(slices.Concat(equal, tuple.MustPack(nil)), afterAll); upper && bytes.Compare(p.span.Start, afterNull) < 0 {
-		p.span.Start = afterNull // null sorts first, but is not less than a value
+
+	// Null sorts first, but is not less than a value.
+	if upper {
+		p.span.Start = later(p.span.Start, a.bound(slices.Concat(p.equal, packedNull), afterAll))
 	}
 	return nil
+}
+
+// given reports whether a bound of a Query is neither nil nor a nil pointer.
+func given(bound any) bool { return bound != nil && reflect.Indirect(reflect.ValueOf(bound)).IsValid() }
+
+// setBound sets b to a value of the bounded field, if one is given.
+func (p *plan) setBound(b *bound, value any, suffix []byte) error {
+	if !given(value) {
+		return nil
+	}
+	element, err := p.convert(p.bounded, value)
+	if err == nil {
+		*b = bound{slices.Concat(p.equal, tuple.MustPack(element)), suffix}
+	}
+	return err
+}
+
+// digest identifies the query in its cursors. Only a query with several pages needs it.
+func (p *plan) digest() []byte {
+	a := p.cursorArea()
+	start := a.bound(p.start.logical, p.start.suffix)
+	end := a.bound(p.end.logical, p.end.suffix)
+	sum := sha256.Sum256(tuple.MustPack(a.keyspace, start, end, p.whole.Reverse))
+	return sum[:8]
+}
+
+// cursorAfter returns the cursor of the page that follows a position.
+func (p *plan) cursorAfter(position []byte) string {
+	cursor := slices.Concat(p.digest(), p.cursorArea().place(p.area().logical(position)))
+	return p.began.Bind(base64.RawURLEncoding.EncodeToString(cursor))
 }
 
 // resume leaves out what precedes a cursor.
@@ -194,7 +236,7 @@ func (p *plan) resume(text string) error {
 	}
 	text, _, _ = strings.Cut(text, undolog.Separator)
 	cursor, err := base64.RawURLEncoding.DecodeString(text)
-	last, ok := bytes.CutPrefix(cursor, p.digest)
+	last, ok := bytes.CutPrefix(cursor, p.digest())
 	ok = ok && p.cursorArea().contains(last)
 	last = p.area().place(p.cursorArea().logical(last))
 	if err != nil || !ok || len(last) == 0 || bytes.Compare(last, p.span.Start) < 0 || bytes.Compare(last, p.span.End) >= 0 {
@@ -230,7 +272,7 @@ func (t *Table) KeyOfRow(s Spec, r *Row) ([]byte, error) {
 			return nil, t.Errorf(ErrInvalid, "%w", err)
 		}
 	}
-	packed, _, err := t.pack(r, s.Key, false)
+	packed, err := t.packKey(r, s.Key)
 	if err != nil {
 		return nil, t.Errorf(ErrInvalid, "%w", err)
 	}
@@ -256,6 +298,11 @@ func (t *Table) packValues(x *Index, values []any) (packed []byte, _ error) {
 	if len(values) > len(x.Fields) {
 		return nil, fmt.Errorf("%d values are given for %s", len(values), shapeOf(x.Fields))
 	}
+	if len(values) == 0 {
+		return nil, nil
+	}
+
+	packed = make([]byte, 0, usualKeyBytes)
 	for i, value := range values {
 		f := x.Fields[i]
 		given, err := t.convert(f, value)
@@ -263,15 +310,19 @@ func (t *Table) packValues(x *Index, values []any) (packed []byte, _ error) {
 		if c := t.codec(f); c != nil && err == nil {
 			stored, err = c.Stored(given)
 		}
+		start := len(packed)
+		if err == nil {
+			packed, err = tuple.Append(packed, stored)
+		}
+
 		switch {
 		case err != nil:
 			return nil, err
 		case x.Name == Primary && t.mapping != nil && !sameElement(given, stored):
 			return nil, fmt.Errorf("JSON changes the key field %q from %#v to %#v", f.Name, given, stored)
-		case x.Sparse && f.empty(stored):
+		case x.Sparse && f.empty(packed[start:]):
 			return nil, fmt.Errorf("the sparse index %q leaves out records whose field %q is %#v", x.Name, f.Name, stored)
 		}
-		packed = append(packed, tuple.MustPack(stored)...)
 	}
 	if len(packed) > maxKeyBytes {
 		return nil, fmt.Errorf("the values have %d bytes, and the limit is %d", len(packed), maxKeyBytes)

@@ -2,10 +2,8 @@ package tables
 
 import (
 	"cmp"
-	"encoding/base64"
 	"errors"
 	"iter"
-	"slices"
 
 	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
@@ -115,6 +113,7 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 	}
 	p.began = undolog.Of(r).Begin(q.Cursor)
 
+	rows = make([]*Row, 0, min(q.Limit, usualRecords))
 	var last []byte // the last position that has counted
 	var count, size int
 	err = p.walk(r, q.Limit+1, func(position []byte, row *Row) bool {
@@ -125,8 +124,7 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 		// If the page is full, this position shows that another page follows.
 		tooLarge := t.mapping == nil && size > pageBytes
 		if count == q.Limit || tooLarge {
-			cursor := slices.Concat(p.digest, p.cursorArea().place(p.area().logical(last)))
-			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(cursor))
+			next = p.cursorAfter(last)
 			return false
 		}
 

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/internal/text/exactjson"
+	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -48,35 +49,34 @@ type scope struct {
 	writing bool
 }
 
-// valueOf returns the tuple element of a field of a row.
-func (t *Table) valueOf(r *Row, f Field) (any, error) {
-	if c := t.codec(f); c != nil && r.Record != nil {
-		return c.Of(r.Record), nil
-	}
-	return f.in(r.JSON)
-}
+// usualKeyBytes is room for most keys, so that they are built without growing, and on the stack if they are temporary.
+const usualKeyBytes = 64
 
-// usualKeyBytes is room for most keys, so that they are built without growing.
-const usualKeyBytes = 48
-
-// pack returns the packed values of fields of a row, and whether a sparse index leaves them out.
-func (t *Table) pack(r *Row, fields []Field, sparse bool) (packed []byte, omitted bool, _ error) {
-	packed = make([]byte, 0, usualKeyBytes)
+// pack appends the packed values of fields of a row, and reports whether a sparse index leaves them out.
+func (t *Table) pack(b []byte, r *Row, fields []Field, sparse bool) (_ []byte, omitted bool, err error) {
 	for _, f := range fields {
-		v, err := t.valueOf(r, f)
+		start := len(b)
+		if c := t.codec(f); c != nil && r.Record != nil {
+			b, err = tuple.Append(b, c.Of(r.Record))
+		} else {
+			b, err = f.appendIn(b, r.JSON)
+		}
 		if err != nil {
 			return nil, false, err
 		}
-		omitted = omitted || sparse && f.empty(v)
-		if packed, err = tuple.Append(packed, v); err != nil {
-			return nil, false, err
-		}
+		omitted = omitted || sparse && f.empty(b[start:])
 	}
-	return packed, omitted, nil
+	return b, omitted, nil
 }
 
-// rowEntries returns the keys of a row's entries in an index, in ascending order. There is one, unless the index is sparse or
-// has an array. Its error says why the row cannot be in the index.
+// packKey returns the packed values of the fields of a row's primary key.
+func (t *Table) packKey(r *Row, key []Field) ([]byte, error) {
+	packed, _, err := t.pack(make([]byte, 0, usualKeyBytes), r, key, false)
+	return packed, err
+}
+
+// rowEntries returns the keys of a row's entries in an index, in ascending order. There is one, unless the index is
+// sparse or has an array. Its error says why the row cannot be in the index.
 func (t *Table) rowEntries(r *Row, x *index) ([][]byte, error) {
 	entries, err := t.indexValues(r, &x.Index)
 	if err != nil && x.State == Building {
@@ -84,12 +84,24 @@ func (t *Table) rowEntries(r *Row, x *index) ([][]byte, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("%w (index %q)", err, x.Name)
 	}
+
 	for i, values := range entries {
-		if entries[i] = x.entries.place(append(values, r.key...)); len(entries[i]) > maxKeyBytes {
-			return nil, fmt.Errorf("the entry of the index %q has %d bytes, and the limit is %d", x.Name, len(entries[i]), maxKeyBytes)
+		entries[i] = x.entries.place(append(values, r.key...))
+		if n := len(entries[i]); n > maxKeyBytes {
+			return nil, fmt.Errorf("the entry of the index %q has %d bytes, and the limit is %d", x.Name, n, maxKeyBytes)
 		}
 	}
 	return entries, nil
+}
+
+// belongsAt reports whether an entry is among the storedEntries of a row. A list asks this for each of its rows, so it
+// builds no entry unless the index has an array.
+func (t *Table) belongsAt(r *Row, x *index, entry []byte) bool {
+	if r == nil || x.ArrayField() >= 0 {
+		return hasEntry(t.storedEntries(r, x), entry)
+	}
+	values, omitted, err := t.pack(make([]byte, 0, usualKeyBytes), r, x.Fields, x.Sparse)
+	return err == nil && !omitted && x.entries.holds(entry, append(values, r.key...))
 }
 
 // storedEntries returns the entries that a stored row should have, and none if the row is nil or cannot be in the index.
@@ -170,7 +182,7 @@ func (t *Table) decodeJSON(value []byte) (r *Row, err error) {
 	r = &Row{JSON: value}
 	if t.mapping != nil {
 		r.Record, err = t.mapping.Decode(value)
-	} else if !json.Valid(value) {
+	} else if !rawjson.Valid(value) {
 		err = errNotObject
 	}
 	if err != nil {
@@ -207,7 +219,8 @@ func (t *Table) Encode(record any) (*Row, error) {
 	}
 	for _, x := range t.mapping.Spec.Indexes {
 		for _, f := range x.Fields {
-			if c := t.codec(f); c != nil && f.empty(c.Of(r.Record)) && !f.empty(c.Of(record)) {
+			c := t.codec(f)
+			if c != nil && f.empty(tuple.MustPack(c.Of(r.Record))) && !f.empty(tuple.MustPack(c.Of(record))) {
 				return nil, t.Errorf(ErrInvalid, "JSON drops the field %q of the index %q", f.Name, x.Name)
 			}
 		}
@@ -215,18 +228,23 @@ func (t *Table) Encode(record any) (*Row, error) {
 	return r, nil
 }
 
-// NewRow returns the row for a record that is given as JSON. A handle with a mapping uses Encode instead.
+// NewRow returns the row for a record that is given as JSON, which it copies. A handle with a mapping uses Encode
+// instead.
 func (t *Table) NewRow(record []byte) (*Row, error) {
-	var compact bytes.Buffer
-	switch err := json.Compact(&compact, record); {
-	case err != nil:
+	text := bytes.NewBuffer(make([]byte, 0, len(record)))
+	if _, compact := rawjson.Check(record); compact {
+		text.Write(record)
+	} else if err := json.Compact(text, record); err != nil {
 		return nil, t.Errorf(ErrInvalid, "the record is not valid JSON: %w", err)
-	case compact.Bytes()[0] != '{':
+	}
+
+	switch {
+	case text.Bytes()[0] != '{':
 		return nil, t.Errorf(ErrInvalid, "the record is not a JSON object")
 	case !utf8.Valid(record):
 		return nil, t.Errorf(ErrInvalid, "the record is not valid UTF-8")
 	}
-	return &Row{JSON: compact.Bytes()}, nil
+	return &Row{JSON: text.Bytes()}, nil
 }
 
 // checkGiven checks a record for a handle without a mapping, and refuses one that would get unexpected keys.
@@ -263,7 +281,7 @@ func (s scope) decode(value []byte) (*Row, error) {
 	r, err := s.decodeJSON(value)
 	if err == nil {
 		r.spec = &s.spec
-		r.key, _, err = s.pack(r, s.spec.Key, false)
+		r.key, err = s.packKey(r, s.spec.Key)
 	}
 	return r, err
 }
@@ -272,19 +290,32 @@ func (s scope) decode(value []byte) (*Row, error) {
 func (s scope) decodeAt(key, value []byte) (*Row, error) {
 	logical := s.records().logical(key)
 	if value == nil {
-		return nil, s.Errorf(ErrNotFound, "%s", FormatKey(logical))
+		return nil, &notFoundError{s.name, logical}
 	}
-	r, err := s.decode(value)
-	if r != nil && s.opaqueField(s.spec.Key) != "" {
-		r.key, err = logical, nil
-	}
-	if err == nil && !bytes.Equal(r.key, logical) {
-		err = fmt.Errorf("its primary key is %s", FormatKey(r.key))
+	r, err := s.decodeJSON(value)
+	if err == nil {
+		err = s.checkKey(r, logical)
 	}
 	if err != nil {
 		return nil, &RecordError{s.name, key, err}
 	}
+
+	r.spec = &s.spec
+	r.key = logical
 	return r, nil
+}
+
+// checkKey returns an error if the fields of a row have another primary key. A handle that cannot read all of them
+// cannot tell.
+func (s scope) checkKey(r *Row, key []byte) error {
+	if s.opaqueField(s.spec.Key) != "" {
+		return nil
+	}
+	own, _, err := s.pack(make([]byte, 0, usualKeyBytes), r, s.spec.Key, false)
+	if err == nil && !bytes.Equal(own, key) {
+		err = fmt.Errorf("its primary key is %s", FormatKey(bytes.Clone(own))) // the copy lets own stay on the stack
+	}
+	return err
 }
 
 // rowAt is decodeAt for callers that treat a bad record like a missing one. If a record is valid, but the writer's

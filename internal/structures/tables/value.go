@@ -91,24 +91,42 @@ func (f Field) settle(record []byte) []byte {
 	return slices.Concat(record[:offset(parent.raw)+len("{")], bytes.Join(append(others, exact...), []byte(",")), record[start-len("}"):])
 }
 
-// in returns the field's value in a valid JSON object.
-func (f Field) in(object []byte) (any, error) {
+// appendIn appends the tuple element of the field in a valid JSON object.
+func (f Field) appendIn(b, object []byte) ([]byte, error) {
 	at, err := lookup(bytes.TrimSpace(object), f.Name)
 	switch {
 	case err != nil:
 		return nil, err
 	case at.raw != nil:
-		return f.decode(at.raw)
+		return f.appendElement(b, at.raw)
 	case f.Missing == Null || f.Missing == NullByParent && at.orphan:
-		return nil, nil
+		return append(b, packedNull...), nil
 	}
-	return zeros[f.Type], nil
+	return append(b, packedZeros[f.Type]...), nil
+}
+
+// appendElement appends the result of decode. It does not allocate for the types that most keys have.
+func (f Field) appendElement(b, raw []byte) ([]byte, error) {
+	if f.Type == "string" && raw[0] == '"' {
+		return tuple.AppendString(b, rawjson.Unquote(raw)), nil
+	}
+	if f.Type == "integer" && raw[0] != '-' {
+		if n, err := strconv.ParseUint(string(raw), 10, 64); err == nil {
+			return tuple.AppendUint(b, n), nil
+		}
+	}
+
+	v, err := f.decode(raw)
+	if err != nil {
+		return nil, err
+	}
+	return tuple.Append(b, v)
 }
 
 // Given returns the field's tuple element in text that should be a JSON object. The field must have a value on which all
 // parsers agree.
 func (f Field) Given(object []byte) (any, error) {
-	if !json.Valid(object) {
+	if !rawjson.Valid(object) {
 		return nil, fmt.Errorf("the field %q must be in a JSON object", f.Name)
 	}
 	switch at, err := lookup(bytes.TrimSpace(object), f.Name); {
@@ -124,7 +142,7 @@ func (f Field) Given(object []byte) (any, error) {
 // Misspelled reports whether Given takes the field from a member whose name differs in case. Among the parsers of guests,
 // only Go's finds that member.
 func (f Field) Misspelled(object []byte) bool {
-	if !json.Valid(object) {
+	if !rawjson.Valid(object) {
 		return false
 	}
 	at, _ := lookup(bytes.TrimSpace(object), f.Name) // Given reports the error
@@ -134,6 +152,17 @@ func (f Field) Misspelled(object []byte) bool {
 var zeros = map[string]any{
 	"string": "", "integer": 0, "float64": 0.0, "float32": 0.0, "bool": false, "time": time.Time{}, "uuid": tuple.UUID{}, "bytes": []byte{},
 }
+
+var (
+	packedNull  = tuple.MustPack(nil)
+	packedZeros = func() map[string][]byte {
+		packed := map[string][]byte{}
+		for name, zero := range zeros {
+			packed[name] = tuple.MustPack(zero)
+		}
+		return packed
+	}()
+)
 
 var expected = map[string]string{
 	"string": "a string", "integer": "an integer of 64 bits without a fraction or an exponent", "float64": "a number",
@@ -209,11 +238,11 @@ func clip(raw []byte) string {
 // parseTime reads.
 func (f Field) convert(value any) (_ any, err error) {
 	raw, _ := value.(json.RawMessage)
-	if raw = bytes.TrimSpace(raw); len(raw) == 0 || !json.Valid(raw) {
+	if raw = bytes.TrimSpace(raw); len(raw) == 0 || !rawjson.Valid(raw) {
 		raw, err = json.Marshal(value)
 	}
 	if unquoted := f.Type == "integer" || f.Type == "bool" || strings.HasPrefix(f.Type, "float"); err == nil && unquoted && raw[0] == '"' {
-		if text := rawjson.Unquote(raw); json.Valid(text) {
+		if text := rawjson.Unquote(raw); rawjson.Valid(text) {
 			raw = text
 		}
 	}
@@ -233,9 +262,14 @@ func (f Field) convert(value any) (_ any, err error) {
 	return nil, nil
 }
 
-// empty reports whether a value of the field keeps a record out of a sparse index.
-func (f Field) empty(value any) bool {
-	return value == nil || f.Missing != Null && sameElement(value, zeros[f.Type])
+// empty reports whether a packed value of the field keeps a record out of a sparse index.
+func (f Field) empty(element []byte) bool {
+	return bytes.Equal(element, packedNull) || f.standsForMissing(element)
+}
+
+// standsForMissing reports whether a packed value is the zero as which the field is also indexed if it is missing.
+func (f Field) standsForMissing(element []byte) bool {
+	return f.Missing != Null && bytes.Equal(element, packedZeros[f.Type])
 }
 
 // sameElement reports whether two values are equal as tuple elements.

@@ -59,7 +59,7 @@ func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row
 
 // recordsAt returns the record for each position, as it was when the scan began. The Value of a record is nil if the
 // record does not exist, or if the plan does not need it.
-func (p plan) recordsAt(r txn.Reader, positions []txn.Record) ([]txn.Record, error) {
+func (p *plan) recordsAt(r txn.Reader, positions []txn.Record) ([]txn.Record, error) {
 	records := make([]txn.Record, len(positions))
 	for i, at := range positions {
 		switch {
@@ -79,19 +79,19 @@ func (p plan) recordsAt(r txn.Reader, positions []txn.Record) ([]txn.Record, err
 }
 
 // keySuffices reports whether the plan selects a position without reading its record.
-func (p plan) keySuffices(position []byte) bool {
+func (p *plan) keySuffices(position []byte) bool {
 	return p.span.KeysOnly && !p.amongZeros(position)
 }
 
 // amongZeros reports whether the query has a bound on a field, and the position has zero in that field. A missing field
 // is also indexed as zero, but lies within no bounds, so only the record shows whether the query selects it.
-func (p plan) amongZeros(position []byte) bool {
+func (p *plan) amongZeros(position []byte) bool {
 	return p.zeros != nil && bytes.HasPrefix(p.area().logical(position), p.zeros)
 }
 
 // page reads the next page of the plan's span, like area.page. It returns the page as it was when the scan began,
 // without the effect of the transaction's later writes.
-func (p plan) page(r txn.Reader) (found []txn.Record, rest txn.Span, more bool, err error) {
+func (p *plan) page(r txn.Reader) (found []txn.Record, rest txn.Span, more bool, err error) {
 	a := p.area()
 	if found, rest, more, err = a.page(r, p.span); err != nil {
 		return nil, rest, false, err
@@ -131,7 +131,7 @@ func (p plan) page(r txn.Reader) (found []txn.Record, rest txn.Span, more bool, 
 }
 
 // undo gives records the values that they had when the scan began.
-func (p plan) undo(keyspace string, records []txn.Record) {
+func (p *plan) undo(keyspace string, records []txn.Record) {
 	for i := range records {
 		if value, written := p.began.Value(keyspace, records[i].Key); written {
 			records[i].Value = value
@@ -141,7 +141,7 @@ func (p plan) undo(keyspace string, records []txn.Record) {
 
 // selected decodes the record at a position. It returns nil if the query does not select the record there, and unread
 // if the position alone shows that it does.
-func (p plan) selected(position []byte, record txn.Record) (*Row, error) {
+func (p *plan) selected(position []byte, record txn.Record) (*Row, error) {
 	if p.keySuffices(position) {
 		return unread, nil
 	}
@@ -155,7 +155,7 @@ func (p plan) selected(position []byte, record txn.Record) (*Row, error) {
 
 	// Skip an index entry that disagrees with its record. A handle that cannot read all indexed fields cannot tell.
 	canVerifyEntry := p.by != nil && p.opaqueField(p.by.Fields) == ""
-	if canVerifyEntry && !hasEntry(p.storedEntries(row, p.by), position) {
+	if canVerifyEntry && !p.belongsAt(row, p.by, position) {
 		return nil, nil
 	}
 	// A record without the bounded field is within no bounds, although it is indexed as zero.

@@ -81,7 +81,7 @@ func (t *Table) Delete(tx txn.Tx, key []any) error {
 		return err
 	}
 	if w.before == nil {
-		return t.Errorf(ErrNotFound, "%s", FormatKey(w.records().logical(w.key)))
+		return &notFoundError{t.name, w.records().logical(w.key)}
 	}
 	undolog.Of(tx).Note(t.keyspace, w.key, w.before)
 	if err := remove(tx, t.keyspace, w.key); err != nil {
@@ -102,7 +102,7 @@ type writer struct {
 
 func (t *Table) beginWithRow(tx txn.Tx, r *Row) (*writer, error) {
 	w, err := t.begin(tx, func(s Spec) []byte {
-		partition, _, _ := t.pack(r, s.Key[:1], false)
+		partition, _ := t.packKey(r, s.Key[:1])
 		return partition
 	})
 	if err == nil {
@@ -152,7 +152,7 @@ func (w *writer) setKey(r *Row) (err error) {
 		err = w.checkGiven(r)
 	}
 	if err == nil {
-		r.key, _, err = w.pack(r, w.spec.Key, false)
+		r.key, err = w.packKey(r, w.spec.Key)
 	}
 	if err != nil {
 		return w.Errorf(ErrInvalid, "%w", err)
@@ -182,7 +182,7 @@ func (s scope) replace(tx txn.Tx, old, r *Row, expiry txn.Write) error {
 	if err != nil {
 		return s.Errorf(ErrInvalid, "%w", err)
 	}
-	var writes []txn.Write
+	writes := make([]txn.Write, 0, 4) // enough for two changed entries, and small enough for the stack
 	for i, x := range s.live {
 		before := s.storedEntries(old, x)
 		for _, entry := range entries[i] {
@@ -271,7 +271,7 @@ func (s scope) checkRival(tx txn.Reader, x *index, r *Row, entry []byte) error {
 	}
 	if trusted := s.writing && s.Partitioned() && !s.Colocated && !x.Local; !trusted { // a partitioned table is protected
 		value, _, err := tx.Get(s.keyspace, key)
-		if err != nil || !hasEntry(s.storedEntries(s.rowAt(key, value), x), entry) {
+		if err != nil || !s.belongsAt(s.rowAt(key, value), x, entry) {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package txops
 import (
 	"bytes"
 	"encoding/json"
+	"reflect"
 	"strconv"
 	"strings"
 
@@ -26,66 +27,63 @@ func Parse(text []byte, v any) error {
 	return nil
 }
 
-// parseUsual decodes the operations that procedures commonly make, in a third of the time of encoding/json. For any
-// other text, valid or not, it returns false and leaves o unchanged.
+// parseUsual decodes the operations that the SDKs write, several times as fast as encoding/json. For any other text,
+// valid or not, it returns false and leaves o unchanged.
 func (o *Op) parseUsual(text []byte) bool {
-	if !json.Valid(text) || text[0] != '{' {
+	if !rawjson.Valid(text) || text[0] != '{' {
 		return false
 	}
-	parsed := *o
+
+	before := *o
+	fields := reflect.ValueOf(o).Elem()
 	for name, value := range rawjson.Members(bytes.Clone(text)) {
-		if !parsed.setArgument(name, value) {
+		i, known := argumentIndexes[string(name)]
+		if !known || !setArgument(fields.Field(i).Addr().Interface(), value) {
+			*o = before
 			return false
 		}
 	}
-	*o = parsed
 	return true
 }
 
-// setArgument sets the field for one member of an operation. It returns false if the member needs encoding/json.
-func (o *Op) setArgument(name, value []byte) bool {
-	text, isPlainString := rawjson.Verbatim(value)
-	isArray := value[0] == '['
-
-	switch string(name) {
-	case "op":
-		o.Op = string(text)
-		return isPlainString
-	case "table":
-		o.Table = string(text)
-		return isPlainString
-	case "index":
-		o.Index = string(text)
-		return isPlainString
-	case "keyspace":
-		o.Keyspace = string(text)
-		return isPlainString
-	case "queue":
-		o.Queue = string(text)
-		return isPlainString
-	case "record":
-		o.Record = value
+// setArgument sets a field of an Op to a valid JSON value. It returns false if that needs encoding/json.
+func setArgument(field any, value []byte) (ok bool) {
+	switch field := field.(type) {
+	case *json.RawMessage:
+		*field = value
 		return true
-	case "set":
-		o.Set = value
-		return true
-	case "payload":
-		o.Payload = value
-		return true
-	case "key":
-		if isArray {
-			o.Key = rawjson.Elements(value)
-		}
-		return isArray
-	case "equal":
-		if isArray {
-			o.Equal = rawjson.Elements(value)
-		}
-		return isArray
-	case "limit":
+	case *string:
+		text, ok := rawjson.Verbatim(value)
+		*field = string(text)
+		return ok
+	case *bool:
+		*field = string(value) == "true"
+		return *field || string(value) == "false"
+	case *int:
 		n, err := strconv.Atoi(string(value))
-		o.Limit = n
+		*field = n
 		return err == nil
+	case *[]json.RawMessage:
+		*field, ok = elementsOf(value)
+		return ok
+	case *[][]json.RawMessage:
+		lists, ok := elementsOf(value)
+		*field = nil
+		if lists != nil {
+			*field = make([][]json.RawMessage, len(lists))
+		}
+		for i := 0; ok && i < len(lists); i++ {
+			(*field)[i], ok = elementsOf(lists[i])
+		}
+		return ok
 	}
 	return false
+}
+
+// elementsOf returns the elements of an array, or nil for null. ok is false for other values.
+func elementsOf(value []byte) (_ []json.RawMessage, ok bool) {
+	if value[0] != '[' {
+		return nil, string(value) == "null"
+	}
+	return rawjson.Elements(value), true
 }

@@ -82,24 +82,27 @@ type Op struct {
 
 // kind describes the operations with one name.
 type kind struct {
-	needs, allows []string // the JSON names of its arguments
+	needs, allows argumentSet
 	writes        bool
 	run           func(txn.Tx, *Op) (json.RawMessage, error)
 }
 
+// selection has the arguments that select the records of a list or a count.
+const selection = "index equal from after through before limit"
+
 var kinds = map[string]kind{
-	"table.insert":   {[]string{"table", "record"}, []string{"ttl"}, true, onTable(insert)},
-	"table.put":      {[]string{"table", "record"}, []string{"ttl"}, true, onTable(put)},
-	"table.update":   {[]string{"table", "key", "set"}, []string{"ttl"}, true, onTable(update)},
-	ReplaceFields:    {[]string{"table", "key", "set"}, []string{"ttl"}, true, onTable(update)},
-	"table.delete":   {[]string{"table", "key"}, nil, true, onTable(remove)},
-	"table.get":      {[]string{"table", "key"}, []string{"index"}, false, onTable(get)},
-	"table.list":     {[]string{"table"}, strings.Fields("index equal from after through before reverse limit offset cursor"), false, onTable(list)},
-	"table.get_many": {[]string{"table", "keys"}, []string{"index"}, false, onTable(getMany)},
-	"table.count":    {[]string{"table"}, strings.Fields("index equal from after through before limit"), false, onTable(count)},
-	"queue.enqueue":  {[]string{"keyspace", "queue"}, []string{"payload", "payload_base64", "delay"}, true, enqueue},
-	"queue.ack":      {[]string{"keyspace", "queue", "receipt"}, nil, true, acknowledge},
-	"lock.require":   {[]string{"keyspace", "lock", "token"}, nil, false, require},
+	"table.insert":   {setOf("table record"), setOf("ttl"), true, onTable(insert)},
+	"table.put":      {setOf("table record"), setOf("ttl"), true, onTable(put)},
+	"table.update":   {setOf("table key set"), setOf("ttl"), true, onTable(update)},
+	ReplaceFields:    {setOf("table key set"), setOf("ttl"), true, onTable(update)},
+	"table.delete":   {setOf("table key"), 0, true, onTable(remove)},
+	"table.get":      {setOf("table key"), setOf("index"), false, onTable(get)},
+	"table.list":     {setOf("table"), setOf(selection + " reverse offset cursor"), false, onTable(list)},
+	"table.get_many": {setOf("table keys"), setOf("index"), false, onTable(getMany)},
+	"table.count":    {setOf("table"), setOf(selection), false, onTable(count)},
+	"queue.enqueue":  {setOf("keyspace queue"), setOf("payload payload_base64 delay"), true, enqueue},
+	"queue.ack":      {setOf("keyspace queue receipt"), 0, true, acknowledge},
+	"lock.require":   {setOf("keyspace lock token"), 0, false, require},
 }
 
 // Known reports whether this package has an operation with a name.
@@ -108,16 +111,32 @@ func Known(name string) bool { return kinds[name].run != nil }
 // Writes reports whether the operation can write.
 func (o *Op) Writes() bool { return kinds[o.Op].writes }
 
-// arguments has the JSON names of the fields of Op. The fields without one come last.
-var arguments = func() (names []string) {
+// arguments has the JSON names of the fields of Op, and argumentIndexes their positions. The fields without a name come
+// last.
+var arguments, argumentIndexes = func() (names []string, indexes map[string]int) {
+	indexes = map[string]int{}
 	for f := range reflect.TypeFor[Op]().Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if name != "-" {
+			indexes[name] = len(names)
 			names = append(names, name)
 		}
 	}
-	return names
+	return names, indexes
 }()
+
+// argumentSet has a bit for each position in arguments.
+type argumentSet uint32
+
+// setOf returns the set of the names in a text.
+func setOf(names string) (set argumentSet) {
+	for name := range strings.FieldsSeq(names) {
+		set |= 1 << argumentIndexes[name]
+	}
+	return set
+}
+
+func (s argumentSet) has(position int) bool { return s>>position&1 != 0 }
 
 // Check returns a *Refusal unless the operation is known, and has the arguments that it takes.
 func (o *Op) Check() error {
@@ -126,12 +145,16 @@ func (o *Op) Check() error {
 		return invalid("the operation %q is none of %s", o.Op, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
 	}
 	fields := reflect.ValueOf(o).Elem()
-	for i, name := range arguments[1:] {
-		switch given, needed := !fields.Field(1+i).IsZero(), slices.Contains(k.needs, name); {
+	for i := 1; i < len(arguments); i++ {
+		if k.allows.has(i) {
+			continue
+		}
+		given := !fields.Field(i).IsZero()
+		switch needed := k.needs.has(i); {
 		case needed && !given:
-			return invalid("%s needs the field %q", o.Op, name)
-		case given && !needed && !slices.Contains(k.allows, name):
-			return invalid("%s does not take the field %q", o.Op, name)
+			return invalid("%s needs the field %q", o.Op, arguments[i])
+		case given && !needed:
+			return invalid("%s does not take the field %q", o.Op, arguments[i])
 		}
 	}
 	return nil

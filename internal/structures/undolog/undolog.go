@@ -18,8 +18,9 @@ import (
 // Log belongs to one run of a transaction. The zero value is ready, and it is safe for concurrent use.
 type Log struct {
 	mu        sync.Mutex
+	scanned   bool // a scan has begun
 	replaced  []replacement
-	positions map[key][]int  // in replaced, ascending; nil before the first scan
+	positions map[key][]int  // in replaced, ascending
 	cursors   map[string]int // the position at which the scan of each cursor began
 }
 
@@ -45,11 +46,16 @@ func (l *Log) Note(keyspace string, k, value []byte) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.positions != nil {
-		at := key{keyspace, string(k)}
-		l.positions[at] = append(l.positions[at], len(l.replaced))
-		l.replaced = append(l.replaced, replacement{at, value})
+	if !l.scanned {
+		return
 	}
+
+	if l.positions == nil {
+		l.positions = make(map[key][]int)
+	}
+	at := key{keyspace, string(k)}
+	l.positions[at] = append(l.positions[at], len(l.replaced))
+	l.replaced = append(l.replaced, replacement{at, value})
 }
 
 // Mark is the point in a transaction at which a scan began. The zero value has no later writes.
@@ -65,10 +71,7 @@ func (l *Log) Begin(cursor string) Mark {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.positions == nil {
-		l.positions = make(map[key][]int)
-		l.cursors = make(map[string]int)
-	}
+	l.scanned = true
 	if position, ok := l.cursors[cursor]; ok {
 		return Mark{l, position}
 	}
@@ -88,6 +91,9 @@ func (m Mark) Bind(cursor string) string {
 	if position, taken := m.log.cursors[cursor]; taken && position != m.position {
 		cursor += Separator + strconv.Itoa(m.position)
 	}
+	if m.log.cursors == nil {
+		m.log.cursors = make(map[string]int)
+	}
 	m.log.cursors[cursor] = m.position
 	return cursor
 }
@@ -99,6 +105,10 @@ func (m Mark) Value(keyspace string, k []byte) (value []byte, written bool) {
 	}
 	m.log.mu.Lock()
 	defer m.log.mu.Unlock()
+	if m.position == len(m.log.replaced) { // most scans are not accompanied by writes
+		return nil, false
+	}
+
 	positions := m.log.positions[key{keyspace, string(k)}]
 	i, _ := slices.BinarySearch(positions, m.position)
 	if i == len(positions) {
