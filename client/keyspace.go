@@ -243,7 +243,6 @@ type Keyspace struct {
 	name string
 	// layout is the cluster's answer to a lookup of the name; nil: not looked up yet, or possibly outdated.
 	layout atomic.Pointer[keys.Layout]
-	named  atomic.Pointer[naming] // see namedBy
 }
 
 // Keyspace returns a handle to the keyspace with the given name. It does no I/O. If there is no such keyspace, the

@@ -54,7 +54,18 @@ func (p portableReader) GetMany(keys ...txn.Key) ([][]byte, error) {
 }
 
 func (p portableReader) Scan(keyspace string, s txn.Span) iter.Seq2[txn.Record, error] {
-	span, opts := portableSpan(p.db.Keyspace(keyspace), s)
+	if len(s.Start) == 0 {
+		s.Start = nil
+	}
+	span := p.db.Keyspace(keyspace).Span(s.Start, s.End)
+	opts := []ReadOption{Limit(s.Limit)}
+	if s.Reverse {
+		opts = append(opts, Reverse())
+	}
+	if s.KeysOnly {
+		opts = append(opts, KeysOnly())
+	}
+
 	return func(yield func(txn.Record, error) bool) {
 		for item, err := range p.from.Scan(span, opts...) {
 			if !yield(txn.Record{Key: item.Key, Value: item.Value}, err) {
@@ -62,21 +73,6 @@ func (p portableReader) Scan(keyspace string, s txn.Span) iter.Seq2[txn.Record, 
 			}
 		}
 	}
-}
-
-// portableSpan returns the arguments of the scan that s describes.
-func portableSpan(ks *Keyspace, s txn.Span) (Span, []ReadOption) {
-	if len(s.Start) == 0 {
-		s.Start = nil
-	}
-	span, opts := ks.Span(s.Start, s.End), []ReadOption{Limit(s.Limit)}
-	if s.Reverse {
-		opts = append(opts, Reverse())
-	}
-	if s.KeysOnly {
-		opts = append(opts, KeysOnly())
-	}
-	return span, opts
 }
 
 type portableTx struct {

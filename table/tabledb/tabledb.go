@@ -22,12 +22,12 @@ func Create[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error 
 	return tableclient.Create(ctx, db, tables.Of(t), tables.Of(t).Declared())
 }
 
-// Get is Table.Get outside a transaction. It is linearizable, and usually takes one round trip.
+// Get is Table.Get outside a transaction. It is linearizable, and usually finds a record in one round trip.
 func Get[T any](ctx context.Context, db *client.DB, t *table.Table[T], key ...any) (T, error) {
 	return GetBy(ctx, db, t, table.Primary, key...)
 }
 
-// GetBy is Table.GetBy outside a transaction. It is linearizable, and usually takes two round trips.
+// GetBy is Table.GetBy outside a transaction. It is linearizable, and usually takes four round trips.
 func GetBy[T any](ctx context.Context, db *client.DB, t *table.Table[T], index string, values ...any) (record T, _ error) {
 	row, err := tableclient.Get(ctx, db, 0, tables.Of(t), index, values)
 	if err != nil {
@@ -36,10 +36,10 @@ func GetBy[T any](ctx context.Context, db *client.DB, t *table.Table[T], index s
 	return *row.Record.(*T), nil
 }
 
-// List is Table.List with the guarantees of client.DB.ViewAvailable. A page of up to 100 records without an offset usually
-// takes two round trips.
+// List is Table.List with the guarantees of client.DB.ViewAvailable. A page usually takes three round trips, or four
+// through an index. A view that calls Table.List takes one.
 func List[T any](ctx context.Context, db *client.DB, t *table.Table[T], q table.Query) (page table.Page[T], _ error) {
-	err := tableclient.ReadPage(ctx, db, 0, tables.Of(t), tables.Query(q), func(r txn.Reader) (err error) {
+	err := tableclient.ReadTable(ctx, db, 0, tables.Of(t), func(r txn.Reader) (err error) {
 		page, err = t.List(r, q)
 		return err
 	})

@@ -1,12 +1,12 @@
 package tableclient
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
@@ -36,23 +36,22 @@ func do(ctx context.Context, db *client.DB, home txn.Key, ops []txops.Op) (resul
 
 var listAtHome = client.NewFunc[[]byte, []byte](txops.ListView, client.Raw)
 
-// ListAtHome returns the JSON of a small page of a colocated table, which the leaseholder reads in one request. It
-// returns nil for any other page, for a read at a timestamp, and after any error. The caller then falls back to
-// ReadPage.
+// ListAtHome returns the JSON of a small page of a colocated table or of one partition, which the leaseholder reads in
+// one request. It returns nil for any other page, for a read at a timestamp, and after any error. The caller then falls
+// back to ReadTable. Nodes of earlier releases return only the pages of colocated tables.
 func ListAtHome(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query) []byte {
-	guess, _ := t.Guess()
-	if !guess.Colocated || at != 0 || !q.Small() {
+	home := t.HomeOf(q)
+	if home == nil || at != 0 || !q.Small() {
 		return nil
 	}
 	op, err := txops.EncodeList(t.Name(), q)
-	if err != nil {
+	if err != nil || bytes.Contains(op, []byte(`\ufffd`)) { // JSON has replaced bytes that are not UTF-8
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, shortPatience)
 	defer cancel()
-	// Every user of the keyspace may read this home key. The view itself runs with only the caller's grants.
-	page, err := listAtHome.Call(ctx, db.Keyspace(t.Keyspaces()[0]).Home([]byte(appfmt.Definitions)), op)
+	page, err := listAtHome.Call(ctx, db.Keyspace(t.Keyspaces()[0]).Home(home), op)
 	if err != nil || len(page) == 0 {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package tableclient
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -11,8 +12,8 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// shortPatience is the timeout of ReadShort and ListAtHome. They rely on a remembered definition, which may be outdated
-// and lead them to an unavailable range.
+// shortPatience is the timeout of getDirectly and ListAtHome. The last seen definition tells them where to read, and an
+// outdated one may lead them to an unavailable range.
 const shortPatience = time.Second
 
 // Get returns the row with a primary key, or with values in a unique index, as of the timestamp at. If at is 0, the
@@ -20,15 +21,14 @@ const shortPatience = time.Second
 func Get(
 	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any,
 ) (row *tables.Row, err error) {
-	// get also sets the results, because ReadShort does not return the error of its function.
-	get := func(r txn.Reader) error {
+	get := func(r txn.Reader) (err error) {
 		row, err = t.GetBy(r, index, values)
 		return err
 	}
-	if at != 0 {
-		err = ReadAt(ctx, db, at, get)
-	} else if !ReadShort(ctx, db, t, index == tables.Primary, get) {
-		err = read(ctx, db, func(r txn.Tx) error { return get(r) })
+	if at != 0 || index != tables.Primary {
+		err = ReadTable(ctx, db, at, t, get)
+	} else if row, err = getDirectly(ctx, db, t, values); errors.Is(err, errNotFetched) {
+		err = read(ctx, db, func(tx txn.Tx) error { return get(tx) })
 	}
 	return row, Explain(t, err)
 }
@@ -44,48 +44,74 @@ func GetAt(
 	return row.JSON, nil
 }
 
-// ReadPage is like ReadAt for a function that reads one page of a query, but tries ReadShort first for a small page of
-// the latest data. It calls list up to three times. Writes cannot starve it, because the last call is on a snapshot.
-func ReadPage(
-	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query,
-	list func(txn.Reader) error,
-) (err error) {
-	short := func(r txn.Reader) error {
-		err = list(r)
-		return err
+// ReadTable is like ReadAt for a function that reads only one table. A fresh snapshot then needs only the leaseholders
+// of that table. It may call f more than once.
+func ReadTable(
+	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, f func(txn.Reader) error,
+) error {
+	if at != 0 {
+		return ReadAt(ctx, db, at, f)
 	}
-	if at == 0 && q.Small() && ReadShort(ctx, db, t, false, short) {
-		return err
+
+	_, guessed := t.Guess()
+	options := rawclient.ViewOptions{Keyspaces: t.Keyspaces()}
+	_, err := rawclient.Of(db).View(ctx, options, func(tx *client.ReadTx) error { return f(tx.Portable()) })
+
+	// The table drops a guess that has led it to a partition which it could not read.
+	if _, kept := t.Guess(); err != nil && guessed && !kept {
+		return ReadAt(ctx, db, 0, f)
 	}
-	return ReadAt(ctx, db, at, list)
+	return err
 }
 
-// ReadShort runs f, which reads a table, with neither a transaction nor a fresh timestamp. A row then takes one round
-// of requests, and a page two. byKey says that f is a call of Table.Get.
-//
-// ReadShort may call f several times. It reports whether the outcome of the last call, including its error, is valid.
-// If not, the caller must read in another way.
-func ReadShort(ctx context.Context, db *client.DB, t *tables.Table, byKey bool, f func(txn.Reader) error) bool {
+// errNotFetched means that one request was not enough for getDirectly.
+var errNotFetched = errors.New("the row has to be read in a transaction")
+
+// getDirectly reads a row by its primary key in one request. It fetches what Table.Get will probably read, and then
+// runs that on the fetched records.
+func getDirectly(ctx context.Context, db *client.DB, t *tables.Table, key []any) (*tables.Row, error) {
+	record, definition, ok := t.KeysOfGet(key)
+	if !ok {
+		return nil, errNotFetched
+	}
+	wanted := [][]byte{record}
+	if t.Partitioned() {
+		wanted = append(wanted, definition.Key)
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, shortPatience)
 	defer cancel()
+	items, err := db.Keyspace(t.Keyspaces()[0]).GetMany(ctx, wanted)
+	if err != nil {
+		t.Forget()
+		return nil, errNotFetched
+	}
+	if t.Partitioned() {
+		return t.Get(fetched{items: items}, key)
+	}
 
-	// A record that is found by its primary key in a plain table needs no check of the definition (rule T48).
-	if byKey && !t.Partitioned() {
-		unchecked := tables.Guessing{Reader: Reader(ctx, db), Check: func(txn.Key, []byte) {}}
-		if f(unchecked) == nil {
-			return true
+	// The definition of a plain table is in another keyspace, and a record that is found does not need it. The
+	// record's own fields have the key, and such a table ends together with the keyspace of its records. Any error,
+	// however, could be due to an outdated definition.
+	items = append(items, client.Item{Key: definition.Key, Value: definition.Value})
+	row, err := t.Get(fetched{items: items}, key)
+	if err != nil {
+		return nil, errNotFetched
+	}
+	return row, nil
+}
+
+// fetched is a reader for Table.Get, which calls only Get.
+type fetched struct {
+	txn.Reader
+	items []client.Item
+}
+
+func (f fetched) Get(_ string, key []byte) ([]byte, bool, error) {
+	for _, item := range f.items {
+		if bytes.Equal(item.Key, key) {
+			return item.Value, item.Value != nil, nil
 		}
 	}
-
-	// Read with the remembered definition. If that proves to be outdated, read again with the stored one.
-	err := rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) {
-		_ = f(tables.Guessing{Reader: r, Check: r.Guess})
-	})
-	if errors.Is(err, rawclient.ErrWrongGuess) {
-		err = rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) { _ = f(r) })
-	}
-	if errors.Is(err, client.ErrPermission) {
-		t.Forget()
-	}
-	return err == nil
+	return nil, false, errNotFetched
 }

@@ -61,7 +61,7 @@ func (t *Table) loadCopy(r txn.Reader, partition []byte) (*definition, error) {
 	if len(key) > maxKeyBytes {
 		return nil, nil
 	}
-	raw, found, err := t.getDefinition(r, t.keyspace, key)
+	raw, found, err := r.Get(t.keyspace, key)
 	if err != nil {
 		t.Forget()
 	}

@@ -211,7 +211,7 @@ func IsDefinition(key, value []byte) bool {
 // loadAny reads the definition. It returns nil if there is none, and also returns one that is being dropped.
 func (t *Table) loadAny(r txn.Reader) (*definition, error) {
 	keyspace, key := t.definitionKey()
-	raw, found, err := t.getDefinition(r, keyspace, key)
+	raw, found, err := r.Get(keyspace, key)
 	if err != nil || !found {
 		return nil, err
 	}

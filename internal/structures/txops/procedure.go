@@ -26,7 +26,7 @@ func DoList(tx txn.Tx, list []byte) ([]byte, error) {
 	return joined(results), nil
 }
 
-// ListView is the name of the built-in view that runs ListColocated.
+// ListView is the name of the built-in view that runs ListInGroup.
 const ListView = "locus.list"
 
 // EncodeList returns the operation table.list for a query without an offset.
@@ -45,9 +45,10 @@ func EncodeList(table string, q tables.Query) ([]byte, error) {
 	}{table, q.Index, q.Equal, q.From, q.After, q.Through, q.Before, q.Reverse, q.Limit, q.Cursor})
 }
 
-// ListColocated runs an operation from EncodeList, and returns the JSON of the page. It returns nil if the page has a
-// warning or the table is not colocated.
-func ListColocated(r txn.Reader, text []byte) ([]byte, error) {
+// ListInGroup runs an operation from EncodeList, and returns the JSON of the page. It returns nil if the page has a
+// warning, or if the caller has derived the wrong home from an outdated definition. The caller then reads the page
+// itself, and so learns the current one.
+func ListInGroup(r txn.Reader, home, text []byte) ([]byte, error) {
 	var o Op
 	if err := Parse(text, &o); err != nil {
 		return nil, err
@@ -57,12 +58,12 @@ func ListColocated(r txn.Reader, text []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	page, err := List(r, t, o.query())
+	q := o.query()
+	page, err := List(r, t, q)
 	if err != nil {
 		return nil, err
 	}
-	seen, _ := t.Guess() // List has just read the definition
-	if page.Warning != "" || !seen.Colocated {
+	if page.Warning != "" || !bytes.Equal(t.HomeOf(q), home) { // List has just read the definition
 		return nil, nil
 	}
 	return page.JSON(), nil

@@ -49,14 +49,14 @@ var workloads = []struct {
 
 	{"row by its key", "get", cost{1, 2, 1, 0, 0}},
 
-	{"ten rows by an index", "list", cost{2, 3, 2, 0, 2}},
+	{"ten rows by an index", "list", cost{4, 5, 4, 0, 2}},
 
 	// The round trips of the pages are upper limits, because they vary by one between runs.
 	{"page with authors", "page", cost{5, 5, 5, 0, 4}},
 
 	{"page with two related tables, across ranges", "widePage", cost{8, 8, 8, 0, 11}},
 
-	{"ten rows by an index in an app", "applist", cost{1, 2, 2, 0, 0}},
+	{"ten rows by an index in an app", "applist", cost{1, 2, 4, 0, 0}},
 
 	{"sale in an app", "sale", cost{2, 3, 2, 1, 1}},
 

@@ -65,7 +65,7 @@ func definitionOf(db *client.DB, member string) string {
 }
 
 // Two clusters have a table with the same name, so the process always remembers the wrong layout.
-func TestT48TheLayoutIsOnlyAGuess(t *testing.T) {
+func TestTheLayoutIsOnlyAGuess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, _ := start(t)
 		second, _ := start(t)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
@@ -42,23 +43,20 @@ func (r beforeRecords) GetMany(keys ...txn.Key) ([][]byte, error) {
 	return r.Reader.GetMany(keys...)
 }
 
-// shortPage returns the keys of a page, and how many runs that took. between gets the number of the run.
-func shortPage(t *testing.T, db *client.DB, from *tables.Table, q tables.Query, between func(run int)) (keys string, runs int) {
+// readPage returns the keys of a page. between gets the number of the run.
+func readPage(t *testing.T, db *client.DB, from *tables.Table, q tables.Query, between func(run int)) (keys string) {
 	t.Helper()
-	require.NoError(t, tableclient.ReadPage(ctx, db, 0, from, q, func(r txn.Reader) error {
-		keys, runs = "", runs+1
-		if g, ok := r.(tables.Guessing); ok {
-			r = tables.Guessing{Reader: beforeRecords{g.Reader, func() { between(runs) }}, Check: g.Check}
-		} else {
-			r = beforeRecords{r, func() { between(runs) }}
-		}
-		rows, _, err := from.List(r, q)
+	runs := 0
+	require.NoError(t, tableclient.ReadTable(ctx, db, 0, from, func(r txn.Reader) error {
+		keys = ""
+		runs++
+		rows, _, err := from.List(beforeRecords{r, func() { between(runs) }}, q)
 		for _, row := range rows {
 			keys += fmt.Sprint(row.Key())
 		}
 		return err
 	}))
-	return keys, runs
+	return keys
 }
 
 func undisturbed(int) {}
@@ -74,56 +72,64 @@ func replaceTable(t *testing.T, db *client.DB, old *tables.Table) {
 	require.NoError(t, err)
 }
 
-func TestShortReadsTakeFewRoundTrips(t *testing.T) {
+func TestRoundTripsOfReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const trip = 20 * time.Millisecond // of fake time
 		c := locustest.New(t, locustest.Nodes(3))
-		ranks, seats := createRanks(t, c.DB, "ranks", 1, 2, 3), createFromSpec(t, c.DB, "box:seats", seatsSpec)
+		ranks := createRanks(t, c.DB, "ranks", 1, 2, 3)
+		seats := createFromSpec(t, c.DB, "box:seats", seatsSpec)
+		near := createFromSpec(t, c.DB, "box:near", `{"colocated":true,`+ranksSpec[1:])
 		putRecord(t, c.DB, "box:seats", `{"tenant":"acme","id":1,"code":"A"}`)
+		putRecord(t, c.DB, "box:near", `{"id":1,"rank":1}`)
 		for _, n := range c.Nodes {
 			c.ClientLink(n).Delay(trip / 2)
 		}
+
 		trips := func(read func()) int {
 			read()
 			began := time.Now()
 			read()
 			return int(time.Since(began) / trip)
 		}
-		require.Equal(t, 1, trips(func() { must(tableclient.GetAt(ctx, c.DB, 0, ranks, "", []any{1})) }))
-		require.Equal(t, 1, trips(func() { must(tableclient.GetAt(ctx, c.DB, 0, seats, "", []any{"acme", 1})) }))
-		require.Equal(t, 2, trips(func() { must(tableclient.GetAt(ctx, c.DB, 0, seats, "by-code", []any{"acme", "A"})) }))
-		require.Equal(t, 2, trips(func() { shortPage(t, c.DB, ranks, byRank, undisturbed) }))
+		get := func(from *tables.Table, index string, want error, key ...any) int {
+			return trips(func() {
+				_, err := tableclient.Get(ctx, c.DB, 0, from, index, key)
+				require.ErrorIs(t, err, want)
+			})
+		}
+		atHome := func(from *tables.Table, q tables.Query) int {
+			return trips(func() { require.NotNil(t, tableclient.ListAtHome(ctx, c.DB, 0, from, q)) })
+		}
+
+		assert.Equal(t, 1, get(ranks, "", nil, 1))
+		assert.Equal(t, 1, get(seats, "", nil, "acme", 1))
+		assert.Equal(t, 1, get(near, "", nil, 1))
+		assert.Equal(t, 4, get(ranks, "", tables.ErrNotFound, 9))
+		assert.Equal(t, 1, get(seats, "", tables.ErrNotFound, "acme", 9))
+		assert.Equal(t, 1, get(near, "", tables.ErrNotFound, 9))
+		assert.Equal(t, 4, get(seats, "by-code", nil, "acme", "A"))
+		assert.Equal(t, 4, trips(func() { readPage(t, c.DB, ranks, byRank, undisturbed) }))
+		assert.Equal(t, 1, atHome(near, byRank))
+		assert.Equal(t, 1, atHome(seats, tables.Query{Index: "by-code", Equal: []any{"acme"}}))
 	})
 }
 
-func TestT47WritesDuringAPage(t *testing.T) {
+func TestWritesDuringAPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := locustest.New(t, locustest.Nodes(3)).DB
 		ranks := createRanks(t, db, "ranks", 10, 20)
-		keys, _ := shortPage(t, db, ranks, byRank, func(run int) { putRecord(t, db, "ranks", `{"id":1,"rank":%d}`, 30+run) })
-		require.Equal(t, "(2)(1)", keys, "a record moves in every run")
-
-		keys, runs := shortPage(t, db, ranks, byRank, func(int) { putRecord(t, db, "ranks", `{"id":2,"rank":20,"likes":1}`) })
-		require.Equal(t, "(2)(1)", keys)
-		require.Equal(t, 1, runs, "the entries have not changed")
-
-		newest := tables.Query{Index: "by-rank", Reverse: true, Limit: 1}
-		putRecord(t, db, "ranks", `{"id":100,"rank":100}`)
-		for id := 100; id < 110; id++ {
-			keys, runs = shortPage(t, db, ranks, newest, func(int) { putRecord(t, db, "ranks", `{"id":%d,"rank":%[1]d}`, id+1) })
-			require.Equal(t, fmt.Sprintf("(%d)", id), keys)
-			require.Equal(t, 1, runs, "an insert repeats nothing")
-		}
+		keys := readPage(t, db, ranks, byRank, func(int) { putRecord(t, db, "ranks", `{"id":1,"rank":30}`) })
+		require.Equal(t, "(1)(2)", keys)
 	})
 }
 
-func TestT47ARestoreDuringAPage(t *testing.T) {
+func TestARestoreDuringAPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := locustest.New(t).DB
 		createRanks(t, db, "restored-ranks", 10, 5)
 		ranks := createRanks(t, db, "ranks", 10, 20)
-		shortPage(t, db, ranks, byRank, undisturbed)
-		keys, _ := shortPage(t, db, ranks, byRank, func(run int) {
+		readPage(t, db, ranks, byRank, undisturbed)
+		keys := readPage(t, db, ranks, byRank, func(run int) {
 			if run == 1 {
 				replaceTable(t, db, ranks)
 			}
@@ -132,31 +138,7 @@ func TestT47ARestoreDuringAPage(t *testing.T) {
 	})
 }
 
-// The definition is read before the entries, and they are deleted in between.
-func TestT47AnIndexIsDroppedDuringAPage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		db := locustest.New(t).DB
-		ranks := createRanks(t, db, "ranks", 10)
-		ranks.Forget()
-		err := tableclient.ReadPage(ctx, db, 0, ranks, byRank, func(r txn.Reader) error {
-			_, _, err := ranks.List(afterGet{r, func() { check(ranks.DropIndex(ctx, tableclient.Runner(db), "by-rank")) }}, byRank)
-			return err
-		})
-		require.ErrorContains(t, err, `no index "by-rank"`)
-	})
-}
-
-type afterGet struct {
-	txn.Reader
-	do func()
-}
-
-func (r afterGet) Get(keyspace string, key []byte) ([]byte, bool, error) {
-	defer r.do()
-	return r.Reader.Get(keyspace, key)
-}
-
-func TestT48OutdatedDefinitions(t *testing.T) {
+func TestOutdatedDefinitions(t *testing.T) {
 	const stringKey = `{"key":["id:string"],"indexes":[{"name":"by-rank","fields":["rank:integer"]}]}`
 	for _, each := range []string{"ranks create", "box:ranks create", "ranks restore", "ranks index", "box:ranks index"} {
 		name, change, _ := strings.Cut(each, " ")
@@ -188,7 +170,7 @@ func TestT48OutdatedDefinitions(t *testing.T) {
 					require.NoError(t, err)
 					require.Equal(t, `{"id":`+key+`,"rank":7}`, string(record))
 					must(tableclient.Describe(ctx, earlier, ranks))
-					keys, _ := shortPage(t, reader, ranks, byRank, undisturbed)
+					keys := readPage(t, reader, ranks, byRank, undisturbed)
 					require.Equal(t, "("+key+")", keys)
 				}
 			})
@@ -196,7 +178,7 @@ func TestT48OutdatedDefinitions(t *testing.T) {
 	}
 }
 
-func TestT48TheCacheGrantsNothing(t *testing.T) {
+func TestTheCacheGrantsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, earlier := locustest.New(t, locustest.Permissions()), locustest.New(t).DB
 		ranks, seats := createRanks(t, c.DB, "ranks", 10), createFromSpec(t, c.DB, "box:seats", seatsSpec)
@@ -214,5 +196,7 @@ func TestT48TheCacheGrantsNothing(t *testing.T) {
 			_, err = tableclient.GetAt(ctx, db, 0, seats, "", []any{"acme", 1})
 			require.NoError(t, err)
 		}
+		must(tableclient.Describe(ctx, earlier, seats))
+		require.Equal(t, `("acme", 1)`, readPage(t, db, seats, tables.Query{Equal: []any{"acme"}}, undisturbed))
 	})
 }

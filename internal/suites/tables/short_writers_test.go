@@ -22,7 +22,7 @@ import (
 
 // Each transaction moves a unique value to the next record and deletes the previous one, while ranges split. A reader must
 // always find it, and never in a record before one that was acknowledged or seen. Then the table idles, and expires.
-func TestT47AUniqueValueMoves(t *testing.T) {
+func TestAUniqueValueMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(3))
 		ranks := createFromSpec(t, c.DB, "ranks", `{"key":["id:integer"],"ttl":"15m","indexes":[{"name":"by-rank","fields":["rank:integer"],"unique":true}]}`)
@@ -57,10 +57,10 @@ func TestT47AUniqueValueMoves(t *testing.T) {
 		readers.Wait()
 
 		time.Sleep(12 * time.Minute) // beyond the retention window
-		keys, _ := shortPage(t, c.DB, ranks, byRank, undisturbed)
+		keys := readPage(t, c.DB, ranks, byRank, undisturbed)
 		require.Equal(t, "(100)", keys)
 		time.Sleep(3 * time.Minute)
-		keys, _ = shortPage(t, c.DB, ranks, byRank, undisturbed)
+		keys = readPage(t, c.DB, ranks, byRank, undisturbed)
 		require.Empty(t, keys)
 	})
 }

@@ -280,7 +280,7 @@ func listRecords(ctx context.Context, r tableRequest, q tables.Query, at client.
 	if text := tableclient.ListAtHome(ctx, r.db, at, r.table, q); text != nil {
 		return encoded(text), nil
 	}
-	err := tableclient.ReadPage(ctx, r.db, at, r.table, q, func(reader txn.Reader) (err error) {
+	err := tableclient.ReadTable(ctx, r.db, at, r.table, func(reader txn.Reader) (err error) {
 		page, err = txops.List(reader, r.table, q)
 		return err
 	})

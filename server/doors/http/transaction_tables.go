@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -93,14 +94,12 @@ func (t transaction) loneGet(ctx context.Context, db *client.DB) []byte {
 	}
 	op := t.then[0].typed
 	table, err := tables.Open(op.Table)
-	var row *tables.Row
-	get := func(r txn.Reader) error {
-		row, err = op.Row(r)
-		return err
-	}
-	if err != nil || !tableclient.ReadShort(ctx, db, table, op.Index == tables.Primary, get) {
+	if err != nil {
 		return nil
 	}
+
+	key := lists.Map(op.Key, func(value json.RawMessage) any { return value })
+	row, err := tableclient.Get(ctx, db, 0, table, op.Index, key)
 	switch {
 	case err == nil:
 		return row.JSON

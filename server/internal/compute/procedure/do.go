@@ -21,9 +21,10 @@ func Do() udf.Function {
 	}, udf.Raw(), udf.Keyspaces("*"), udf.AsCaller()))
 }
 
-// List returns the built-in view that reads a page of a colocated table with its caller's grants.
+// List returns the built-in view that reads a page of a colocated table, or of one partition, with its
+// caller's grants.
 func List() udf.Function {
-	return udf.View(txops.ListView, func(_ context.Context, r txn.Reader, op []byte) ([]byte, error) {
-		return txops.ListColocated(r, op)
+	return udf.View(txops.ListView, func(ctx context.Context, r txn.Reader, op []byte) ([]byte, error) {
+		return txops.ListInGroup(r, udf.CallInfo(ctx).Key, op)
 	}, udf.Raw(), udf.Keyspaces("*"), udf.AsCaller())
 }
