@@ -5,6 +5,8 @@
 // Three nodes of each run on loopback. Two load generators, each built with its version's client, take turns of 400 ms.
 // So both versions work at nearly the same time, and a machine whose speed drifts within minutes slows both down alike.
 // For each row the command prints the ratio of the operations done, and its 95% confidence interval.
+//
+// With --calls, it instead compares the CPU time of calls at the leaseholder (calls.go).
 package main
 
 import (
@@ -41,10 +43,18 @@ func main() {
 		"what is measured; there are also get-alone, put-alone, transfer, transfer-alone, mix, first-query and large-query")
 	ranges := flag.Int("ranges", 3, "the number of ranges that have the keys")
 	duration := flag.Duration("duration", time.Minute, "how long each row is measured, both versions together")
+	calls := flag.String("calls", "", "instead of rows, the calls to measure: mine, seat, old-module, bare-sale or sale")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, *old, strings.Split(*rows, ","), *ranges, *duration); err != nil {
+
+	err := withSources(ctx, *old, func(sources [2]string, scratch string) error {
+		if *calls != "" {
+			return compareCalls(ctx, sources, scratch, strings.Split(*calls, ","))
+		}
+		return compareRows(ctx, sources, scratch, strings.Split(*rows, ","), *ranges, *duration)
+	})
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "versions:", err)
 		os.Exit(1)
 	}
@@ -56,12 +66,8 @@ type version struct {
 	cluster   *cluster.Cluster
 }
 
-func run(ctx context.Context, old string, rows []string, ranges int, d time.Duration) (err error) {
-	for _, row := range rows {
-		if clientsOf[row] == 0 {
-			return fmt.Errorf("there is no row %q", row)
-		}
-	}
+// withSources calls f with the source directories of the old and the new version, and a temporary directory.
+func withSources(ctx context.Context, old string, f func(sources [2]string, scratch string) error) (err error) {
 	root, err := output(ctx, "", "git", "rev-parse", "--show-toplevel")
 	if err != nil {
 		return err
@@ -76,8 +82,17 @@ func run(ctx context.Context, old string, rows []string, ranges int, d time.Dura
 	if err := extract(ctx, here, old, there); err != nil {
 		return err
 	}
+	return f([2]string{there, here}, scratch)
+}
+
+func compareRows(ctx context.Context, sources [2]string, scratch string, rows []string, ranges int, d time.Duration) (err error) {
+	for _, row := range rows {
+		if clientsOf[row] == 0 {
+			return fmt.Errorf("there is no row %q", row)
+		}
+	}
 	var versions [2]*version
-	for i, source := range []string{there, here} {
+	for i, source := range sources {
 		v, err := start(ctx, source, filepath.Join(scratch, strconv.Itoa(i)))
 		if v != nil {
 			defer func() { err = errors.Join(err, v.cluster.Remove()) }()
@@ -85,7 +100,7 @@ func run(ctx context.Context, old string, rows []string, ranges int, d time.Dura
 		if err != nil {
 			return err
 		}
-		module := filepath.Join(here, "bench/functions/guests/keyvalue.wasm")
+		module := filepath.Join(sources[1], "bench/functions/guests/keyvalue.wasm")
 		if _, err := v.generate(ctx, "--prepare", module, "--ranges", strconv.Itoa(ranges)); err != nil {
 			return err
 		}
@@ -199,14 +214,14 @@ func resultOf(pairs [][2]int64) (result, error) {
 	return result{ratio(func(i int) int { return i }), samples[25], samples[974], len(pairs)}, nil
 }
 
-// output runs a command in a directory. Its standard error is part of the error if it fails.
+// output runs a command in a directory. If it fails, the error has all that it has printed.
 func output(ctx context.Context, dir, name string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	var stderr bytes.Buffer
 	cmd.Dir, cmd.Stderr = dir, &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w\n%s", filepath.Base(name), err, bytes.TrimSpace(stderr.Bytes()))
+		return nil, fmt.Errorf("%s: %w\n%s%s", filepath.Base(name), err, out, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return out, nil
 }
