@@ -56,9 +56,7 @@ func (t *Table) spread() area {
 	return area{keyspace: t.keyspace}
 }
 
-func (t *Table) copies() area { return t.localArea(copyTag, t.member) }
-
-func (t *Table) localArea(mark ...any) area {
+func (t *prepared) localArea(mark ...any) area {
 	return area{keyspace: t.keyspace, mark: tuple.MustPack(mark...), local: true, first: slices.Concat(noPartition, afterAll)}
 }
 

@@ -100,7 +100,7 @@ func (t *Table) PrefetchCopies(tx txn.Tx, keys []txn.Key) error {
 	var copies []txn.Key
 	for i := 0; t.Partitioned() && i < len(keys); i++ {
 		partition, _, _ := t.spread().split(keys[i].Key)
-		if key := t.copies().place(partition); partition != nil && len(key) <= maxKeyBytes {
+		if key := t.copies.place(partition); partition != nil && len(key) <= maxKeyBytes {
 			copies = append(copies, txn.Key{Keyspace: t.keyspace, Key: key})
 		}
 	}

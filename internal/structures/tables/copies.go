@@ -48,7 +48,7 @@ func (t *Table) loadNear(r txn.Reader, locate locator) (d *definition, missingCo
 	}
 	switch copied, err := t.loadCopy(r, partition); {
 	case copied == nil:
-		return d, t.copies().place(partition), err
+		return d, t.copies.place(partition), err
 	case bytes.Equal(locate(copied.spec), partition):
 		return copied, nil, nil
 	}
@@ -57,7 +57,7 @@ func (t *Table) loadNear(r txn.Reader, locate locator) (d *definition, missingCo
 
 // loadCopy returns nil if a partition has no copy.
 func (t *Table) loadCopy(r txn.Reader, partition []byte) (*definition, error) {
-	key := t.copies().place(partition)
+	key := t.copies.place(partition)
 	if len(key) > maxKeyBytes {
 		return nil, nil
 	}
@@ -89,7 +89,7 @@ func (t *Table) refreshCopies(ctx context.Context, run Runner) error {
 // pruneCopies deletes the copies that are outdated, or whose partitions have no records.
 func (t *Table) pruneCopies(ctx context.Context, run Runner) error {
 	return t.sweepCopies(ctx, run, func(r txn.Reader, d *definition, copied txn.Record) (bool, error) {
-		span := txn.Prefix(d.records().place(t.copies().logical(copied.Key)))
+		span := txn.Prefix(d.records().place(t.copies.logical(copied.Key)))
 		span.Limit = 1
 		records, err := collect(r, t.keyspace, span)
 		return len(records) == 0 || !bytes.Equal(copied.Value, d.raw), err
@@ -109,7 +109,7 @@ func (t *Table) sweepCopies(ctx context.Context, run Runner,
 			}
 			for pages := 0; err == nil && start != nil && pages < stepKeys; pages++ {
 				var copies []txn.Record
-				copies, start, err = t.copies().from(r, start, stepKeys)
+				copies, start, err = t.copies.from(r, start, stepKeys)
 				for i := 0; err == nil && i < len(copies); i++ {
 					var ok bool
 					if ok, err = selects(r, d, copies[i]); ok {

@@ -113,12 +113,12 @@ func (d *definition) index(name string) *index {
 
 // parse returns the definition in a record. If the handle has a mapping, that must declare the same primary key.
 func (t *Table) parse(raw []byte) (*definition, error) {
-	d := lastSeen.get(t.name)
+	d := t.lastSeen.Load()
 	if d == nil || string(d.raw) != string(raw) {
 		if d = t.parseAnew(raw); d == nil {
 			return nil, t.Errorf(ErrMismatch, "the stored definition is damaged, or was written by a newer release")
 		}
-		lastSeen.put(t.name, d)
+		t.lastSeen.Store(d)
 	}
 	if t.mapping != nil && !slices.Equal(d.spec.Key, t.mapping.Spec.Key) {
 		return nil, t.Errorf(ErrMismatch, "the primary key is %s, but this program declares %s", d.Key, shapeOf(t.mapping.Spec.Key))
@@ -166,14 +166,9 @@ func (t *Table) parseAnew(raw []byte) *definition {
 
 func (t *Table) isLocal(key []Field, x *Index) bool { return t.Partitioned() && x.Fields[0] == key[0] }
 
-// definitionKey returns where the definition is stored. That of a partitioned table is beside its copies, so that a user
-// with a grant on one partition can read it.
+// definitionKey returns where the definition is stored. The caller must not modify the key.
 func (t *Table) definitionKey() (keyspace string, key []byte) {
-	if t.Partitioned() {
-		key, _ = tuple.Append(make([]byte, 0, usualKeyBytes), nil, copyTag, t.member)
-		return t.keyspace, key
-	}
-	return t.keyspace + IndexSuffix, []byte(plainDefinitionKey)
+	return t.definitionAt.Keyspace, t.definitionAt.Key
 }
 
 var plainDefinitionKey = string(tuple.MustPack(0, "definition"))
@@ -409,7 +404,7 @@ func PartitionedTables(r txn.Reader, keyspace string) (all []Listed, _ error) {
 		}
 		if key := unpacked(record.Key); len(key) == 3 {
 			if member, ok := key[2].(string); ok {
-				all = append(all, Listed{&Table{name: keyspace + ":" + member, keyspace: keyspace, member: member}, record.Value})
+				all = append(all, Listed{&prepare(appfmt.Name(keyspace, member)).plain, record.Value})
 			}
 		}
 	}

@@ -83,7 +83,7 @@ func (t *Table) Drop(ctx context.Context, run Runner) error {
 	}
 	areas := []area{t.reserved(t.member), t.reserved(entryTag, t.member), t.shared()}
 	if !d.Colocated || d.Moving {
-		areas = slices.Insert(areas, 0, t.copies(), t.spread(), t.entries(true)) // without its copy, a partition has no writers
+		areas = slices.Insert(areas, 0, t.copies, t.spread(), t.entries(true)) // without its copy, a partition has no writers
 	}
 	return t.erase(ctx, run, func(d *definition) bool { return d.Dropping }, areas, func(tx txn.Tx, _ *definition) error {
 		keyspace, key := t.definitionKey()

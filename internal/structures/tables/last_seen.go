@@ -1,15 +1,13 @@
 package tables
 
 import (
-	"sync"
-
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/txn"
 )
 
 // Guess returns what the definition probably is. An operation needs that to find its partition.
 func (t *Table) Guess() (s Spec, known bool) {
-	d := lastSeen.get(t.name)
+	d := t.lastSeen.Load()
 	if t.mapping != nil {
 		s = t.mapping.Spec
 		s.Colocated = d != nil && d.Colocated // a program does not declare the layout
@@ -32,9 +30,9 @@ func (t *Table) KeysOfGet(key []any) (record []byte, definition txn.Record, ok b
 
 	_, definition.Key = t.definitionKey()
 	if t.Partitioned() && !guess.Colocated {
-		definition.Key = t.copies().place(t.partitionOfKey(guess, key))
+		definition.Key = t.copies.place(t.partitionOfKey(guess, key))
 	}
-	if d := lastSeen.get(t.name); d != nil {
+	if d := t.lastSeen.Load(); d != nil {
 		definition.Value = d.raw
 	}
 	return record, definition, err == nil
@@ -55,31 +53,4 @@ func (t *Table) HomeOf(q Query) []byte {
 }
 
 // Forget drops the guess after a failed read, because an outdated one may lead to a partition that the user may not read.
-func (t *Table) Forget() { lastSeen.put(t.name, nil) }
-
-// lastSeen has the definition that this process has last read under each name, in any cluster. It saves parsing, and
-// tells a client where to send an operation.
-var lastSeen definitions
-
-// maxDefinitions bounds lastSeen, which forgets everything when it is full.
-const maxDefinitions = 4096
-
-type definitions struct {
-	mu     sync.RWMutex
-	byName map[string]*definition
-}
-
-func (c *definitions) get(name string) *definition {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.byName[name]
-}
-
-func (c *definitions) put(name string, d *definition) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.byName == nil || len(c.byName) == maxDefinitions {
-		c.byName = make(map[string]*definition)
-	}
-	c.byName[name] = d
-}
+func (t *Table) Forget() { t.lastSeen.Store(nil) }

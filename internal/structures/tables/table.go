@@ -20,9 +20,7 @@ const (
 
 // Table is a handle to a table. It holds no connection, and is safe for concurrent use.
 type Table struct {
-	name     string
-	keyspace string
-	member   string   // the part of the name after the colon; empty in a plain table
+	*prepared
 	mapping  *Mapping // nil if the handle treats records only as JSON
 	ttl      time.Duration
 	verbatim bool
@@ -63,7 +61,7 @@ func Open(name string) (*Table, error) {
 	case partitioned && (member == "" || len(member) > maxNameBytes || strings.ContainsFunc(member, notInName)):
 		return nil, fmt.Errorf("%w: the table name %q must have 1 to %d letters, digits, '-', '_' or '.' after its colon", ErrInvalid, name, maxNameBytes)
 	}
-	return &Table{name: name, keyspace: keyspace, member: member}, nil
+	return &prepare(name).plain, nil
 }
 
 func notInName(c rune) bool {

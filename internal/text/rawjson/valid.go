@@ -2,6 +2,7 @@ package rawjson
 
 import (
 	"bytes"
+	"math"
 	"strings"
 )
 
@@ -19,110 +20,103 @@ func Valid(text []byte) bool {
 // input. Like encoding/json, it does not check that strings are UTF-8.
 func Check(text []byte) (valid, compact bool) {
 	c := checker{text: text}
-	valid = c.value(0) && c.peek() == 0 && c.at == len(text)
+	end := c.value(0, 0)
+	valid = end != invalid && c.space(end) == len(text)
 	return valid, valid && !c.spaced
 }
 
-// checker is a recursive descent parser that keeps nothing. Its methods consume one part of the grammar, and report
-// whether the text has that part.
+// checker is a recursive descent parser that keeps nothing. Its methods get the offset at which a part of the grammar
+// begins, and return the offset after it, or invalid.
 type checker struct {
 	text   []byte
-	at     int
 	spaced bool
 }
 
-// current returns the next byte, or 0 at the end of the text.
-func (c *checker) current() byte {
-	if c.at < len(c.text) {
-		return c.text[c.at]
+// invalid is the offset of an error. The text has no byte there, so each method passes it on.
+const invalid = math.MaxInt
+
+// at returns the byte at an offset, or 0 if there is none.
+func (c *checker) at(i int) byte {
+	if uint(i) < uint(len(c.text)) {
+		return c.text[i]
 	}
 	return 0
 }
 
-// peek is current after any spaces.
-func (c *checker) peek() byte {
-	for {
-		next := c.current()
-		if next != ' ' && next != '\n' && next != '\t' && next != '\r' {
-			return next
-		}
-		c.at++
+func (c *checker) space(i int) int {
+	for ; isSpace[c.at(i)]; i++ {
 		c.spaced = true
 	}
+	return i
 }
 
-// accept consumes the next byte if it is b.
-func (c *checker) accept(b byte) bool {
-	if c.current() != b {
-		return false
+var isSpace = [256]bool{' ': true, '\n': true, '\t': true, '\r': true}
+
+// expect passes any spaces and the byte b.
+func (c *checker) expect(i int, b byte) int {
+	i = c.space(i)
+	if c.at(i) != b {
+		return invalid
 	}
-	c.at++
-	return true
+	return i + 1
 }
 
-func (c *checker) value(depth int) bool {
-	switch c.peek() {
+func (c *checker) value(i, depth int) int {
+	i = c.space(i)
+	switch c.at(i) {
 	case '"':
-		return c.quoted()
+		return c.restOfString(i + 1)
 	case '{':
-		return c.container('}', depth+1)
+		return c.restOfContainer(i+1, '}', depth+1)
 	case '[':
-		return c.container(']', depth+1)
+		return c.restOfContainer(i+1, ']', depth+1)
 	case 't':
-		return c.word("true")
+		return c.word(i, "true")
 	case 'f':
-		return c.word("false")
+		return c.word(i, "false")
 	case 'n':
-		return c.word("null")
+		return c.word(i, "null")
 	}
-	return c.number()
+	return c.number(i)
 }
 
-// container consumes an object or an array, which ends with the given bracket.
-func (c *checker) container(closing byte, depth int) bool {
+// restOfContainer passes an object or an array up to the given closing bracket.
+func (c *checker) restOfContainer(i int, closing byte, depth int) int {
 	if depth > maxDepth {
-		return false
+		return invalid
 	}
-	c.at++
-	if c.peek() == closing {
-		return c.accept(closing)
+	if end := c.expect(i, closing); end != invalid {
+		return end
 	}
 
 	for {
-		if closing == '}' && !c.name() {
-			return false
+		if closing == '}' {
+			i = c.restOfString(c.expect(i, '"'))
+			i = c.expect(i, ':')
 		}
-		if !c.value(depth) {
-			return false
+		i = c.space(c.value(i, depth))
+		if c.at(i) != ',' {
+			return c.expect(i, closing)
 		}
-		if c.peek() != ',' {
-			return c.accept(closing)
-		}
-		c.at++
+		i++
 	}
 }
 
-// name consumes the name of a member, and its colon.
-func (c *checker) name() bool {
-	return c.peek() == '"' && c.quoted() && c.peek() == ':' && c.accept(':')
-}
-
-func (c *checker) quoted() bool {
-	text := c.text // this loop sees most of the bytes, so it keeps its state in registers
-	for i := c.at + 1; i < len(text) && text[i] >= ' '; i++ {
+func (c *checker) restOfString(i int) int {
+	text := c.text
+	for ; i < len(text) && text[i] >= ' '; i++ {
 		switch text[i] {
 		case '"':
-			c.at = i + 1
-			return true
+			return i + 1
 		case '\\':
 			n := escapeLen(text[i+1:])
 			if n == 0 {
-				return false
+				return invalid
 			}
 			i += n
 		}
 	}
-	return false
+	return invalid
 }
 
 // escapeLen returns the length of the escape sequence that follows a backslash, or 0 if it is invalid.
@@ -136,34 +130,44 @@ func escapeLen(rest []byte) int {
 	return 0
 }
 
-func (c *checker) word(word string) bool {
-	start := c.at
-	c.at += len(word)
-	return c.at <= len(c.text) && string(c.text[start:c.at]) == word
+func (c *checker) word(i int, word string) int {
+	if !bytes.HasPrefix(c.text[i:], []byte(word)) {
+		return invalid
+	}
+	return i + len(word)
 }
 
-func (c *checker) number() bool {
-	c.accept('-')
-	if !c.accept('0') && !c.digits() {
-		return false
+func (c *checker) number(i int) int {
+	if c.at(i) == '-' {
+		i++
 	}
-	if c.accept('.') && !c.digits() {
-		return false
+	if c.at(i) == '0' {
+		i++
+	} else {
+		i = c.digits(i)
 	}
-	if !c.accept('e') && !c.accept('E') {
-		return true
+
+	if c.at(i) == '.' {
+		i = c.digits(i + 1)
 	}
-	if !c.accept('+') {
-		c.accept('-')
+	if c.at(i) == 'e' || c.at(i) == 'E' {
+		i++
+		if c.at(i) == '+' || c.at(i) == '-' {
+			i++
+		}
+		i = c.digits(i)
 	}
-	return c.digits()
+	return i
 }
 
-// digits consumes one or more digits.
-func (c *checker) digits() bool {
-	start := c.at
-	for c.current()-'0' < 10 {
-		c.at++
+// digits passes one or more digits.
+func (c *checker) digits(start int) int {
+	i := start
+	for c.at(i)-'0' < 10 {
+		i++
 	}
-	return c.at > start
+	if i == start {
+		return invalid
+	}
+	return i
 }
