@@ -179,7 +179,8 @@ func (w *Wrapper) Delete(keyspace string, key []byte) error {
 
 // Write implements txn.Writer.
 func (w *Wrapper) Write(write txn.Write) error {
-	return w.do(&Access{Kind: Write, Keyspace: write.Keyspace, Key: write.Key, Value: write.Value}, func() error {
+	a := Access{Kind: Write, Keyspace: write.Keyspace, Key: write.Key, Value: write.Value}
+	return w.do(&a, func() error {
 		if tx, ok := w.tx.(txn.Writer); ok {
 			write.Keyspace = w.access.Keyspace
 			return tx.Write(write)

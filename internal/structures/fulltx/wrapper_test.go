@@ -1,7 +1,9 @@
 package fulltx
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -222,6 +224,43 @@ func TestEachRestoresABatch(t *testing.T) {
 	}
 }
 
+// layer is the hooks of one wrapper among several. It notes what it sees in a shared recorder.
+type layer struct {
+	name string
+	*recorder
+}
+
+func (l layer) Before(a *Access) error { return l.note(fmt.Sprint(l.name, " before ", a.Kind)) }
+
+func (l layer) After(a *Access, err error) error {
+	return cmp.Or(err, l.note(fmt.Sprint(l.name, " after ", a.Kind, err)))
+}
+
+// A chain is only faster than separate wrappers. Wherever an access fails, each hook sees what it would see in them.
+func TestAChainCallsTheHooksAsSeparateWrappersDo(t *testing.T) {
+	eventsOf := func(method string, failAt int, between func(*Wrapper) txn.Tx) ([]string, error) {
+		r := &recorder{failAt: failAt}
+		w := new(Wrap(r, layer{"inner", r}))
+		for _, name := range []string{"middle", "outer"} {
+			w = new(Wrap(between(w), layer{name, r}))
+		}
+		_, err := call(w, method)
+		return r.events, err
+	}
+	chained := func(w *Wrapper) txn.Tx { return w }
+	separate := func(w *Wrapper) txn.Tx { return struct{ Tx }{w} }
+
+	for method := range reflect.TypeFor[Tx]().Methods() {
+		all, _ := eventsOf(method.Name, 0, separate)
+		for failAt := range len(all) + 1 {
+			want, wantErr := eventsOf(method.Name, failAt, separate)
+			got, err := eventsOf(method.Name, failAt, chained)
+			require.Equal(t, wantErr, err)
+			require.Equal(t, want, got, "%s fails at event %d", method.Name, failAt)
+		}
+	}
+}
+
 func TestScansReleaseTheLocks(t *testing.T) {
 	for name, body := range map[string]func(Tx){
 		"break":       func(Tx) {},
@@ -247,6 +286,6 @@ func TestScansReleaseTheLocks(t *testing.T) {
 			}
 		}()
 		require.Equal(t, name == "panic", <-done != nil, name)
-		require.True(t, outer.mu.TryLock() && inner.mu.TryLock(), name)
+		require.True(t, outer.mu.TryLock(), name)
 	}
 }

@@ -51,12 +51,16 @@ func (r *Run) onTable(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) 
 	if r.b.reaches(name) {
 		return op.Run(tx)
 	}
+
 	confined := &confinedTx{run: r, table: name, writes: op.Writes(), undo: undolog.Of(tx)}
 	confined.Wrapper = fulltx.Extend(tx, confined)
 	result, err := op.Run(confined)
-	if refusal, ok := err.(*txops.Refusal); ok && refusal.Index != "" { // the existing record may be in another partition
+
+	// Hide the key of a duplicate in a unique index, because that record may be in another partition.
+	if refusal, ok := err.(*txops.Refusal); ok && refusal.Index != "" {
 		refusal.Existing = ""
-		refusal.Message = fmt.Sprintf("duplicate %s in the unique index %q of %s", refusal.Values, refusal.Index, op.Table)
+		refusal.Message = fmt.Sprintf(
+			"duplicate %s in the unique index %q of %s", refusal.Values, refusal.Index, op.Table)
 	}
 	return result, cmp.Or(confined.denial, err)
 }
@@ -77,22 +81,29 @@ func (t *confinedTx) Before(a *fulltx.Access) error           { return a.Each(t.
 func (t *confinedTx) After(_ *fulltx.Access, err error) error { return err }
 
 func (t *confinedTx) admit(a *fulltx.Access) error {
-	if maintains := t.writes && a.Keyspace == t.run.b.indexes; !maintains && !t.run.mayTouch(a) {
-		t.denial = denied(`it is confined to the partition in its argument's field %q, but uses the table %q beyond it; `+
-			`begin the key or the index with that partition, or declare the table in "shared", which opens all its rows to every tenant's call`,
-			t.run.b.Partition.Name, t.table)
+	maintainsGlobalIndex := t.writes && a.Keyspace == t.run.b.indexes
+	if !maintainsGlobalIndex && !t.run.mayTouch(a) {
+		t.denial = denied(`it is confined to the partition in its argument's field %q, but uses the table %q `+
+			`beyond it; begin the key or the index with that partition, or declare the table in "shared", `+
+			`which opens all its rows to every tenant's call`, t.run.b.Partition.Name, t.table)
 	}
 	return t.denial
 }
 
 // later sends a call of a procedure of the same module to its home.
 func (r *Run) later(tx txn.Tx, op *txops.Op) (err error) {
-	m := txn.Message{Keyspace: r.b.app, Function: appfmt.Resolve(r.b.app, op.Function), Argument: op.Argument, Later: true}
+	m := txn.Message{
+		Keyspace: r.b.app,
+		Function: appfmt.Resolve(r.b.app, op.Function),
+		Argument: op.Argument,
+		Later:    true,
+	}
 	app, name, _ := appfmt.Split(m.Function)
 	codec, known := r.b.procedures[name]
 	if app != r.b.app || !known {
 		return invalidCall(name, "the app has no such procedure")
 	}
+
 	m.Raw = codec == shape.CodecRaw
 	if m.Argument == nil {
 		m.Argument = []byte("null")
@@ -104,9 +115,13 @@ func (r *Run) later(tx txn.Tx, op *txops.Op) (err error) {
 	if m.Key, err = appdef.Home(target.Partition, m.Argument); err != nil {
 		return invalidCall(name, err.Error())
 	}
+
+	// A confined function must not get around its confinement by calling one that reaches more.
 	sharesMore := slices.ContainsFunc(target.Shared, func(name string) bool { return !r.b.reaches(name) })
-	if r.b.Confined() && (!target.Confined() || !bytes.Equal(m.Key, r.partition) || sharesMore) {
-		return denied(`it can call %q only if that is confined to the same partition, and if it declares in "shared" all that %q does`, name, name)
+	reachesMore := !target.Confined() || !bytes.Equal(m.Key, r.partition) || sharesMore
+	if r.b.Confined() && reachesMore {
+		return denied(`it can call %q only if that is confined to the same partition, `+
+			`and if it declares in "shared" all that %q does`, name, name)
 	}
 	return txn.Send(tx, m)
 }
