@@ -44,22 +44,22 @@ func GetAt(
 	return row.JSON, nil
 }
 
-// ReadTable is like ReadAt for a function that reads only one table. A fresh snapshot then needs only the leaseholders
-// of that table. It may call f more than once.
+// ReadTable is like ReadAt for a function that reads only one table. It may call f more than once.
 func ReadTable(
 	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, f func(txn.Reader) error,
 ) error {
-	if at != 0 {
-		return ReadAt(ctx, db, at, f)
+	// A plain table has its keyspaces to itself, so a snapshot of those involves no unrelated range.
+	if at == 0 && !t.Partitioned() {
+		options := rawclient.ViewOptions{Keyspaces: t.Keyspaces()}
+		_, err := rawclient.Of(db).View(ctx, options, func(tx *client.ReadTx) error { return f(tx.Portable()) })
+		return err
 	}
 
-	_, guessed := t.Guess()
-	options := rawclient.ViewOptions{Keyspaces: t.Keyspaces()}
-	_, err := rawclient.Of(db).View(ctx, options, func(tx *client.ReadTx) error { return f(tx.Portable()) })
-
 	// The table drops a guess that has led it to a partition which it could not read.
+	_, guessed := t.Guess()
+	err := ReadAt(ctx, db, at, f)
 	if _, kept := t.Guess(); err != nil && guessed && !kept {
-		return ReadAt(ctx, db, 0, f)
+		return ReadAt(ctx, db, at, f)
 	}
 	return err
 }

@@ -49,7 +49,7 @@ var workloads = []struct {
 
 	{"row by its key", "get", cost{1, 2, 1, 0, 0}},
 
-	{"ten rows by an index", "list", cost{4, 5, 4, 0, 2}},
+	{"ten rows by an index", "list", cost{3, 5, 4, 0, 2}},
 
 	// The round trips of the pages are upper limits, because they vary by one between runs.
 	{"page with authors", "page", cost{5, 5, 5, 0, 4}},
