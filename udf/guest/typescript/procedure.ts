@@ -2,7 +2,7 @@
 
 import type { Definition } from "./definition.js";
 import { checkOptions, duration } from "./errors.js";
-import { Format, host, toBase64 } from "./host.js";
+import { Format, host, native, toBase64 } from "./host.js";
 import { keepTTL, scan, ttlOf, withCall } from "./keys.js";
 import type { Call, Entry, Keys, PutOptions, Read, Span } from "./keys.js";
 import type { Key } from "./tuple.js";
@@ -101,20 +101,13 @@ export class Keyspace<V = unknown> implements Keys<V> {
 
 const run = <T>(operation: object): T => host.txDo(operation);
 
-/** Returns tx.run for an operation's names and values in turn. Building and encoding an object costs four times the fuel. */
-export function operate(tx: ViewTx): typeof host.txDoPairs {
-  return tx.run === run ? host.txDoPairs : operateOnOwn(tx);
-}
-
-function operateOnOwn(tx: ViewTx): typeof host.txDoPairs {
-  return (...pairs) => tx.run(Object.fromEntries(pairs.flatMap((name, i) => (i % 2 ? [] : [[name, pairs[i + 1]]]))) as { op: string });
-}
-
-export function enqueue(tx: Tx, keyspace: string, queue: string, payload: unknown, options: { delay?: number } | undefined): string {
-  const binary = typeof payload === "object" && payload instanceof Uint8Array;
-  const field = binary ? "payload_base64" : "payload", content = binary ? toBase64(payload) : payload;
-  return operate(tx)<{ id: string }>("op", "queue.enqueue", "keyspace", keyspace, "queue", queue, "delay", delayOf(options), field, content).id;
-}
+export const enqueue = native(
+  "enqueue",
+  (keyspace: string, queue: string, tx: Tx, payload: unknown, options?: { delay?: number }): string => {
+    const content = payload instanceof Uint8Array ? { payload_base64: toBase64(payload) } : { payload };
+    return tx.run<{ id: string }>({ op: "queue.enqueue", keyspace, queue, delay: delayOf(options), ...content }).id;
+  },
+);
 
 function delayOf(options: { delay?: number } | undefined): string | undefined {
   if (options === undefined) return undefined;
@@ -128,7 +121,7 @@ export const procedureTx: Tx = withCall<Tx>({
   },
   keyspace: (name) => new Keyspace(name, Format.json),
   queue: (queue, keyspace = "queues") => ({
-    enqueue: (payload, options) => enqueue(procedureTx, keyspace, queue, payload, options),
+    enqueue: enqueue.bind(undefined, keyspace, queue, procedureTx),
     ack: (receipt) => void run({ op: "queue.ack", keyspace, queue, receipt }),
   }),
   requireLock: (lock, token, keyspace = "default") => void run({ op: "lock.require", keyspace, lock, token: `${token}` }),

@@ -132,6 +132,14 @@ Value new_integer(int64_t n) {
     return n == (int32_t)n ? INT(n) : n >= -MAX_SAFE && n <= MAX_SAFE ? JS_NewNumber(js, n) : JS_NewBigInt64(js, n);
 }
 
+bool to_integer(Value v, int64_t *n) {
+    /* The bits of a value that is not a number are those of a NaN. */
+    double x = TAG(v) == TAG_INT ? (int32_t)v : __builtin_bit_cast(double, v + FLOAT_OFFSET);
+    if (x != __builtin_trunc(x) || __builtin_fabs(x) > MAX_SAFE) return false;
+    *n = x;
+    return true;
+}
+
 /* The magnitude of a Number is digits * 10^exponent. count is the number of digits without leading zeros, and significant is
  * also without trailing zeros. digits is valid if count is at most 19. */
 typedef struct { uint64_t digits; int32_t count, significant, exponent; bool negative, integer; } Number;
