@@ -87,6 +87,9 @@ func onRecordingHost(t *testing.T, calls []hostCall) []hostOutcome {
 		for j, text := range outcomes[i].Sent {
 			var members map[string]json.RawMessage
 			require.NoError(t, json.Unmarshal([]byte(text), &members))
+			if string(members["equal"]) == "[]" { // that is the default
+				delete(members, "equal")
+			}
 			outcomes[i].Sent[j] = fmt.Sprintf("%s", members)
 		}
 	}

@@ -138,16 +138,14 @@ static bool write_options(Buffer *b, const Method *m, Value options, Paging *pag
     }
 
     bool ok = true;
-    bool lacks_equal = m->last_option == $cursor;
     for (uint32_t i = 0; ok && i < count; i++) {
         Name name = find_option(m, properties[i]);
         Value v = JS_GetProperty(js, options, properties[i].atom);
         ok = name && write_option(b, name, v, paging);
-        if (name == $equal && v != UNDEFINED) lacks_equal = false;
         release(v);
     }
     JS_FreePropertyEnum(js, properties, count);
-    return ok && (!lacks_equal || append(b, ",\"equal\":[]", 11));
+    return ok;
 }
 
 static bool write_table(Buffer *b, Value table) {
@@ -183,7 +181,7 @@ static void blank_nulls(Value array) {
 
 Value perform(Buffer *b, MethodID id) {
     /* The records of all tables are decoded here, also those of scans. */
-    Value result = append_byte(b, '}') ? operate((Slice){b->p, b->n}) : EXCEPTION;
+    Value result = append_byte(b, '}') ? operate((Slice){b->p, b->n}, id == SCAN) : EXCEPTION;
     if (TAG(result) != TAG_OBJECT) return result == NULL_VALUE ? UNDEFINED : result;
 
     if (id == GET_MANY) blank_nulls(result);

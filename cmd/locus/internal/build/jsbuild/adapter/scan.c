@@ -12,8 +12,7 @@ typedef struct {
     State state;
     Value table, arguments[2];
     Value source; /* the records of the current page, or the generator of a scan that is DELEGATED */
-    uint32_t at, count;
-    bool more; /* another page may follow */
+    uint32_t at;
     Paging paging;
     Buffer operation; /* what all pages have in common */
 } Scan;
@@ -31,6 +30,7 @@ Value define_scans(int slot) {
         JS_DefinePropertyValue(js, prototype, atoms[name], method, HIDDEN_PROPERTY);
     }
     JS_SetClassProto(js, scan_class, JS_DupValue(js, prototype));
+    JS_NewObjectClass(js, scan_class); /* it is never freed, so that no call has to create the shape of scans */
     return prototype;
 }
 
@@ -45,7 +45,6 @@ Value new_scan(Value table, const Value *arguments) {
     *s = (Scan){
         .table = JS_DupValue(js, table),
         .arguments = {JS_DupValue(js, arguments[0]), JS_DupValue(js, arguments[1])},
-        .more = true,
         .paging = {INT64_MAX, UNDEFINED},
     };
     JS_SetOpaque(object, s);
@@ -63,8 +62,8 @@ void EXPORT(slot_free_scan)(Runtime *runtime, Value object) {
     js_free(js, s);
 }
 
-/* read_page replaces the current page with the next one. */
-static bool read_page(Scan *s) {
+/* turn_page replaces the current page with the next one. */
+static bool turn_page(Scan *s) {
     Buffer *b = &s->operation;
     Paging *p = &s->paging;
     uint32_t common = b->n;
@@ -72,39 +71,39 @@ static bool read_page(Scan *s) {
     if (ok && p->cursor != UNDEFINED) ok = write_member(b, $cursor, p->cursor);
     Value page = ok ? perform(b, SCAN) : EXCEPTION;
     b->n = common;
-    if (page == EXCEPTION) return false;
 
     release(s->source);
     release(p->cursor);
-    s->source = JS_GetProperty(js, page, atoms[$records]);
-    p->cursor = JS_GetProperty(js, page, atoms[$next]);
-    release(page);
-
-    int64_t count;
-    if (JS_GetLength(js, s->source, &count) < 0) return false;
     s->at = 0;
-    s->count = count;
-    p->left -= count;
-    s->more = p->left > 0 && p->cursor != UNDEFINED;
-    return true;
+    s->source = page;
+    p->cursor = UNDEFINED;
+    if (JS_GetClassID(page) == CLASS_OBJECT) {
+        s->source = JS_GetProperty(js, page, atoms[$records]);
+        p->cursor = JS_GetProperty(js, page, atoms[$next]);
+        release(page);
+    }
+    return page != EXCEPTION;
 }
 
-/* begin chooses between the states PAGING and DELEGATED. It returns ENDED after an exception. */
+/* begin returns the state after the first call of next. That is ENDED after an exception. */
 static State begin(Scan *s) {
-    bool usual = is_original(s->table, $list) && write_operation(&s->operation, SCAN, s->table, s->arguments, &s->paging);
-    if (usual) return PAGING;
+    if (is_original(s->table, $list) && write_operation(&s->operation, SCAN, s->table, s->arguments, &s->paging)) {
+        return turn_page(s) ? PAGING : ENDED;
+    }
     s->source = call_general(SCAN, s->table, COUNT(s->arguments), s->arguments);
     return s->source == EXCEPTION ? ENDED : DELEGATED;
 }
 
 /* next_record returns EXCEPTION, a record, or UNDEFINED after the last one. */
 static Value next_record(Scan *s) {
-    while (s->at == s->count) {
-        if (!s->more) return UNDEFINED;
-        s->state = RUNNING;
-        if (!read_page(s)) return EXCEPTION;
+    s->state = RUNNING;
+    while (s->paging.left > 0) {
+        Value record = JS_GetPropertyUint32(js, s->source, s->at++);
+        if (record != UNDEFINED) s->paging.left--;
+        if (record != UNDEFINED || s->paging.cursor == UNDEFINED) return record;
+        if (!turn_page(s)) return EXCEPTION;
     }
-    return JS_GetPropertyUint32(js, s->source, s->at++);
+    return UNDEFINED;
 }
 
 /* slot_resume_scan is the methods next, return and throw. The engine's loops need no object for their results. */

@@ -15,9 +15,10 @@ function reply(text, p, size) {
 
 function page({ cursor, limit }) {
   const from = Number(cursor) || 0;
-  const to = Math.min(from + (limit > 0 ? limit : 100), call.records.length);
+  const to = Math.min(from + (limit >= 1 ? Math.floor(limit) : 100), call.records.length);
   const next = to < call.records.length ? `,"next":"${to}"` : "";
-  return `{"records":[${call.records.slice(from, to)}]${next}}`;
+  const unknown = to === 3 ? `,"ofALaterVersion":[]` : "";
+  return `{"records":[${call.records.slice(from, to)}]${next}${unknown}}`;
 }
 
 const record = (i) => call.records[i] ?? "null";
