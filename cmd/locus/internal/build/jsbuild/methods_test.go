@@ -148,7 +148,7 @@ var callForms = map[string][]string{
 	"option": {`index: <text>`, `equal: <key>`, `equal: undefined`, `from: <field>`, `after: <field>`,
 		`through: <field>`, `before: <field>`, `before: undefined`, `reverse: true`, `reverse: false`, `offset: 3`,
 		`cursor: "2"`, `cursor: ""`, `cursor: undefined`, `limit: <limit>`, `limit: <limit>`, `[Symbol()]: 1`},
-	"option?": {`cursor: null`, `offset: null`, `op: "x"`, `table: "x"`, `0: 1`},
+	"option?": {`cursor: null`, `cursor: 2`, `cursor: () => 1`, `offset: null`, `op: "x"`, `table: "x"`, `0: 1`},
 	"limit":   {`1`, `2`, `100`, `101`, `200`, `2 ** 40`, `undefined`},
 	"limit?":  {`0`, `-0`, `-1`, `1.5`, `"2"`, `2n`, `null`, `Infinity`},
 }

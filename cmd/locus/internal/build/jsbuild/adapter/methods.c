@@ -115,7 +115,10 @@ static bool write_option(Buffer *b, Name name, Value v, Paging *paging) {
         if (!to_integer(v, &limit) || limit <= 0) return false;
         if (paging) paging->left = limit;
     }
-    if (paging && name == $cursor) paging->cursor = JS_DupValue(js, v);
+    if (paging && name == $cursor) {
+        if (TAG(v) != TAG_STRING) return false;
+        paging->cursor = JS_DupValue(js, v);
+    }
 
     bool differs_by_page = paging && (name == $limit || name == $cursor);
     return differs_by_page || write_member(b, name, v);

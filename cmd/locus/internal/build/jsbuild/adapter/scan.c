@@ -15,6 +15,7 @@ typedef struct {
     uint32_t at;
     Paging paging;
     Buffer operation; /* what all pages have in common */
+    Byte room[192];   /* for a short operation */
 } Scan;
 
 static uint32_t scan_class;
@@ -46,6 +47,7 @@ Value new_scan(Value table, const Value *arguments) {
         .table = JS_DupValue(js, table),
         .arguments = {JS_DupValue(js, arguments[0]), JS_DupValue(js, arguments[1])},
         .paging = {INT64_MAX, UNDEFINED},
+        .operation = {s->room, 0, sizeof s->room, true},
     };
     JS_SetOpaque(object, s);
     return object;
