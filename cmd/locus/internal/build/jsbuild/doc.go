@@ -6,6 +6,8 @@
 //  3. These run in a local sandbox: one compiles the bundle, and the other runs its top level and returns the memory.
 //  4. That memory becomes the data of the module. Every call starts from a copy of it.
 //
+// The adapter also runs the usual calls of tables, queues and counters, without the interpreter (adapter/methods.h).
+//
 // The same sources give the same module. All apps have the same code (barrier.go) and differ only in their data, as do
 // all other modules with procedures, and all without. So a node compiles the engine at most three times.
 //

@@ -11,7 +11,7 @@ import (
 )
 
 // The adapter depends on how this build of the engine represents values and lays out its memory, which the package does
-// not promise to keep. To change the version, check the constants in adapter/engine.h.
+// not promise to keep. To change the version, check adapter/engine.h and adapter/rows.c.
 const (
 	enginePackage = "quickjs-wasi"
 	engineVersion = "3.11.1"

@@ -31,7 +31,7 @@ const methodsApp = `
 	export const run = sdk.procedure((tx, {way, code}) => {
 		if (way === "general") {
 			const methods = t.constructor.prototype;
-			for (const name of Object.getOwnPropertyNames(methods)) methods[name] = methods[name].general ?? methods[name];
+			for (const name in $host.methods) methods[name] &&= methods[name].general;
 			tx = {run: tx.run.bind(), queue: tx.queue.bind(), keyspace: tx.keyspace.bind()};
 		} else if (way === "strict") {
 			for (const method of Object.values($host.methods)) method.general = () => { throw "an unusual call" };
@@ -114,9 +114,10 @@ var callForms = map[string][]string{
 	"step": {`s.next()`, `s.next(1)`, `s.return(2)`, `attempt(() => s.throw(3))`, `attempt(() => s.next())`,
 		`s.drop(99).next()`, `s.take(2).toArray()`, `(([a]) => a)(s)`, `s[Symbol.iterator]() === s`, `String(s)`},
 
-	"text":   {`"a"`, `""`, `"é😀"`, `"a\"b\\c\n"`, `"x".repeat(700)`, `"ab".repeat(300) + "c".repeat(600)`, `"\udc80"`},
+	"text": {`"a"`, `""`, `"é😀"`, `"a\"b\\c\n"`, `"x".repeat(700)`,
+		`"a".repeat(600) + "c".repeat(600)`, `"\udc80"`},
 	"text?":  {`undefined`, `null`, `5`, `"\ud800"`, `"a\0b"`},
-	"field":  {`<text>`, `0`, `-7`, `2 ** 40`, `1.5`, `2n ** 60n`, `true`, `new Date(5)`, `JSON.parse("1.50")`},
+	"field":  {`<text>`, `0`, `-7`, `2 ** 40`, `2.5`, `2n ** 60n`, `true`, `new Date(5)`, `JSON.parse("1.50")`},
 	"field?": {`undefined`, `null`, `NaN`, `Symbol()`, `() => 1`, `new Date(NaN)`, `[[1]]`, `{a: 1}`},
 	"key":    {`<field>`, `[<field>]`, `[<field>, <field>]`, `[]`, `[null]`},
 	"key?":   {`[1, , 2]`, `new Proxy([1, 2], {})`, `new Set([1])`, `new Uint8Array(2)`},
@@ -143,14 +144,16 @@ var callForms = map[string][]string{
 	"options?": {`null`, `5`, `"ab"`, `[]`, `{other: 1}`, `{other: undefined}`, `{ttl: 5, delay: 5, index: "i"}`,
 		`Object.create({ttl: 5})`, `Object.create({index: "i", limit: 2})`, `new Proxy({index: "i"}, {})`,
 		`Object.defineProperty({}, "index", {value: "i"})`, `{get index() { throw new Error("getter") }}`},
-	"selection":  {`undefined`, `{}`, `{<option>}`, `{<option>, <option>}`, `{<option>, <option>, <option>}`},
-	"selection?": {`<options?>`},
+	"selection": {`undefined`, `{}`, `{<option>}`, `{<option>, <option>}`, `{<option>, <option>, <option>}`,
+		`Object.freeze({<option>})`},
+	"selection?": {`<options?>`, `(o => (delete o.index, o))({index: "i", <option>})`},
 	"option": {`index: <text>`, `equal: <key>`, `equal: undefined`, `from: <field>`, `after: <field>`,
 		`through: <field>`, `before: <field>`, `before: undefined`, `reverse: true`, `reverse: false`, `offset: 3`,
-		`cursor: "2"`, `cursor: ""`, `cursor: undefined`, `limit: <limit>`, `limit: <limit>`, `[Symbol()]: 1`},
-	"option?": {`cursor: null`, `cursor: 2`, `cursor: () => 1`, `offset: null`, `op: "x"`, `table: "x"`, `0: 1`},
-	"limit":   {`1`, `2`, `100`, `101`, `200`, `2 ** 40`, `undefined`},
-	"limit?":  {`0`, `-0`, `-1`, `1.5`, `"2"`, `2n`, `null`, `Infinity`},
+		`cursor: "2"`, `cursor: ""`, `cursor: undefined`, `limit: <limit>`, `limit: <limit>`},
+	"option?": {`[Symbol()]: 1`, `cursor: null`, `cursor: 2`, `cursor: () => 1`, `offset: null`, `op: "x"`,
+		`table: "x"`, `0: 1`, `from: null`, `before: null`, `equal: null`, `index: null`},
+	"limit":  {`1`, `2`, `100`, `101`, `200`, `2 ** 40`, `undefined`},
+	"limit?": {`0`, `-0`, `-1`, `1.5`, `"2"`, `2n`, `null`, `Infinity`},
 }
 
 var placeholder = regexp.MustCompile(`<\w+\??>`)
@@ -168,7 +171,8 @@ func expandForms(r *rand.Rand, form string, oddness float64) string {
 	})
 }
 
-// randomRecords returns compact records in the spelling that the adapter writes. Most have the fields of the one before.
+// randomRecords returns compact records in the spelling that the adapter writes. Most have the fields of the
+// one before.
 func randomRecords(r *rand.Rand, count int) (all []string) {
 	var names []string
 	for range count {
@@ -177,10 +181,14 @@ func randomRecords(r *rand.Rand, count int) (all []string) {
 			r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 			names = names[:r.IntN(6)]
 		}
+		if r.IntN(20) == 0 {
+			names = names[:r.IntN(len(names)+1)]
+		}
 		var fields []string
-		for _, name := range names[:len(names)-r.IntN(20)/19*r.IntN(len(names)+1)] {
-			value := pick(r, "0", "7", "-7", "2147483647", "2147483648", "9007199254740993", "1.50", "1e3", "null", "true",
-				`""`, `"ann"`, `"more than eight bytes"`, `"é"`, `"😀"`, `"a\"b\\\n"`, "[]", `{"id":1}`, `[{"a":1},{"a":2}]`)
+		for _, name := range names {
+			value := pick(r, "0", "7", "-7", "2147483647", "2147483648", "9007199254740993", "1.50", "1e3", "null",
+				"true", `""`, `"ann"`, `"more than eight bytes"`, `"é"`,
+				`"😀"`, `"a\"b\\\n"`, "[]", `{"id":1}`, `[{"a":1},{"a":2}]`)
 			fields = append(fields, `"`+name+`":`+value)
 		}
 		all = append(all, "{"+strings.Join(fields, ",")+"}")
@@ -238,7 +246,8 @@ func TestNativeMethods(t *testing.T) {
 			return new Mine(":u").get(tx, 1)`, `[{"id":0},":u"]`, 1},
 		{`t.list = () => ({records: [7]}); return [...t.scan(tx)]`, `[7]`, 0},
 		{`tx.run = (op) => op.op; return [t.get(tx, 1), t.count(tx)]`, `["table.get","table.count"]`, 0},
-		{`return q.enqueue({run: (op) => ({id: op})}, 1)`, `{"op":"queue.enqueue","keyspace":"","queue":"q","payload":1}`, 0},
+		{`return q.enqueue({run: (op) => ({id: op})}, 1)`,
+			`{"op":"queue.enqueue","keyspace":"","queue":"q","payload":1}`, 0},
 		{`return c.get({keyspace: () => ({get: () => 5})})`, `5`, 0},
 		{`tx.queue = (name) => ({ack: (receipt) => name + receipt}); return q.ack(tx, "r")`, `"qr"`, 0},
 

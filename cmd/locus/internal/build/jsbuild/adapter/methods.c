@@ -30,6 +30,7 @@ static const Method methods[] = {
     {"scan", OP("table.list"), $run, {$tx, $options}, $index, $cursor},
     [ENQUEUE] = {"enqueue", OP("queue.enqueue"), $run, {$keyspace, $queue, $tx, $payload, $options}, $delay, $delay},
     {"ack", OP("queue.ack"), $queue, {$keyspace, $queue, $tx, $receipt}, NO_NAME, NO_NAME},
+    /* A counter uses other imports than tx_do, so counter.c reads these arguments, which are only counted here. */
     [ADD] = {"add", .parameters = {$key, $tx, $set}},
     {"total", .parameters = {$key, $tx}},
 };
@@ -124,30 +125,25 @@ static bool write_option(Buffer *b, Name name, Value v, Paging *paging) {
     return differs_by_page || write_member(b, name, v);
 }
 
-/* find_option returns NO_NAME unless a property is an option of the method. */
-static Name find_option(const Method *m, Property p) {
-    for (Name name = m->first_option; p.enumerable && name <= m->last_option; name++) {
-        if (atoms[name] == p.atom) return name;
+/* find_option returns NO_NAME unless the method has an option with that name. */
+static Name find_option(const Method *m, Atom atom) {
+    for (Name name = m->first_option; name <= m->last_option; name++) {
+        if (atoms[name] == atom) return name;
     }
     return NO_NAME;
 }
 
 static bool write_options(Buffer *b, const Method *m, Value options, Paging *paging) {
-    Property *properties = 0;
-    uint32_t count = 0;
-    if (options != UNDEFINED) {
-        if (!is_plain(options)) return false;
-        if (JS_GetOwnPropertyNames(js, &properties, &count, options, MARKED_STRINGS) < 0) return false;
-    }
-
-    bool ok = true;
-    for (uint32_t i = 0; ok && i < count; i++) {
-        Name name = find_option(m, properties[i]);
-        Value v = JS_GetProperty(js, options, properties[i].atom);
-        ok = name && write_option(b, name, v, paging);
+    if (options == UNDEFINED) return true;
+    bool ok = is_plain(options);
+    Atom atom;
+    for (uint32_t i = 0; ok && (atom = field_name(options, i)); i++) {
+        Name name = find_option(m, atom);
+        if (!name) return false;
+        Value v = JS_GetProperty(js, options, atom);
+        ok = write_option(b, name, v, paging);
         release(v);
     }
-    JS_FreePropertyEnum(js, properties, count);
     return ok;
 }
 
