@@ -48,6 +48,16 @@ func (c *codec) decode(data []byte, r Row) error {
 // skipRest lets a row that is only decoded ignore the remaining columns.
 func (c *codec) skipRest() { c.at = len(c.data) }
 
+// rest passes the remaining columns through without decoding them. The result shares the memory of the record.
+func (c *codec) rest(p *[]byte) {
+	if c.decoding {
+		*p = c.data[c.at:]
+		c.skipRest()
+	} else {
+		c.data = append(c.data, *p...)
+	}
+}
+
 func (c *codec) ints(columns ...*int64) {
 	for _, p := range columns {
 		if !c.decoding {

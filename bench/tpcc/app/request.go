@@ -127,8 +127,21 @@ func GroupedProcedure(unknownItem error) func(context.Context, txn.Tx, []byte) (
 	return procedure((*Request).runInGroups, unknownItem)
 }
 
-func procedure(run func(*Request, txn.Tx) (*Response, error), unknownItem error) func(context.Context, txn.Tx, []byte) ([]byte, error) {
-	return func(_ context.Context, tx txn.Tx, argument []byte) ([]byte, error) {
+// View is like Procedure, but returns the body of a view for the read-only kinds.
+func View() func(context.Context, txn.Reader, []byte) ([]byte, error) {
+	return procedure((*Request).View, nil)
+}
+
+// GroupedView is like View, but finds the tables in the keyspace Groups.
+func GroupedView() func(context.Context, txn.Reader, []byte) ([]byte, error) {
+	view := func(r *Request, tx txn.Reader) (*Response, error) { return r.View(ReadGroups(tx, r.Warehouse)) }
+	return procedure(view, nil)
+}
+
+func procedure[Tx txn.Reader](
+	run func(*Request, Tx) (*Response, error), unknownItem error,
+) func(context.Context, Tx, []byte) ([]byte, error) {
+	return func(_ context.Context, tx Tx, argument []byte) ([]byte, error) {
 		var r Request
 		if err := Decode(argument, &r); err != nil {
 			return nil, fmt.Errorf("decoding the request: %w", err)

@@ -44,10 +44,10 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 	if err := Read(tx.GetForUpdate, Key(Districts, w, d), &district); err != nil {
 		return nil, err
 	}
-	stocks := make(map[[2]int64]*Stock, n) // several lines can name the same stock
+	stocks := make(map[[2]int64]*stockCounts, n) // several lines can name the same stock
 	for i, l := range r.Lines {
 		if id := [2]int64{l.Supplier, l.Item}; items[i] != (Item{}) && stocks[id] == nil {
-			stocks[id] = new(Stock)
+			stocks[id] = new(stockCounts)
 			stocked.add(Key(Stocks, l.Supplier, l.Item), stocks[id])
 		}
 	}
@@ -69,9 +69,9 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 		}
 		stock.take(l, w)
 		order.AllLocal = order.AllLocal && l.Supplier == w
-		out.Lines[i] = OrderLine{Line: l, Order: order.ID, Amount: l.Quantity * item.Price, Info: stock.Info[d-1]}
+		out.Lines[i] = OrderLine{Line: l, Order: order.ID, Amount: l.Quantity * item.Price, Info: stock.text(d - 1)}
 		writes.add(Key(OrderLines, w, d, order.ID, int64(i+1)), &out.Lines[i])
-		brand := strings.Contains(item.Data, Original) && strings.Contains(stock.Data, Original)
+		brand := strings.Contains(item.Data, Original) && strings.Contains(stock.text(DistrictsPerWarehouse), Original)
 		out.Supplies[i] = Supply{item.Name, item.Price, stock.Quantity, brand}
 		out.Total += out.Lines[i].Amount
 	}
@@ -86,8 +86,30 @@ func (r *Request) newOrder(tx txn.Tx) (*Response, error) {
 	return &out, stocked.write(tx)
 }
 
+// stockCounts is a Stock whose texts stay encoded, because a New-Order changes none of them, and reads at most two.
+type stockCounts struct {
+	Quantity, YTD, Orders, RemoteOrders int64
+	texts                               []byte
+}
+
+func (r *stockCounts) columns(c *codec) {
+	c.ints(&r.Quantity, &r.YTD, &r.Orders, &r.RemoteOrders)
+	c.rest(&r.texts)
+}
+
+// text returns an element of Stock.Info, or Stock.Data, which follows the last.
+func (r *stockCounts) text(i int64) string {
+	c := codec{decoding: true, data: r.texts}
+	n := c.length(0)
+	for range i {
+		c.at += n
+		n = c.length(0)
+	}
+	return string(c.data[c.at : c.at+n])
+}
+
 // take supplies a line of an order of warehouse w, and restocks if fewer than ten would be left.
-func (r *Stock) take(l Line, w int64) {
+func (r *stockCounts) take(l Line, w int64) {
 	if r.Quantity -= l.Quantity; r.Quantity < 10 {
 		r.Quantity += 91
 	}

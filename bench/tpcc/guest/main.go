@@ -1,4 +1,4 @@
-// Command guest has the five transactions of the TPC-C benchmark as WebAssembly procedures.
+// Command guest has the five transactions of the TPC-C benchmark as WebAssembly procedures and views.
 package main
 
 import (
@@ -9,12 +9,15 @@ import (
 func init() {
 	unknownItem := guest.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error())
 	for _, kind := range app.Kinds {
-		access := guest.Keyspaces
+		name := "tpcc-guest-" + string(kind)
+		grouped := "tpcc-grouped-guest-" + string(kind)
 		if kind.ReadOnly() {
-			access = guest.ReadKeyspaces
+			guest.View(name, app.View(), guest.Raw(), guest.Keyspaces(app.Keyspaces...))
+			guest.View(grouped, app.GroupedView(), guest.Raw(), guest.Keyspaces(app.Groups))
+		} else {
+			guest.Procedure(name, app.Procedure(unknownItem), guest.Raw(), guest.Keyspaces(app.Keyspaces...))
+			guest.Procedure(grouped, app.GroupedProcedure(unknownItem), guest.Raw(), guest.Keyspaces(app.Groups))
 		}
-		guest.Procedure("tpcc-guest-"+string(kind), app.Procedure(unknownItem), guest.Raw(), access(app.Keyspaces...))
-		guest.Procedure("tpcc-grouped-guest-"+string(kind), app.GroupedProcedure(unknownItem), guest.Raw(), access(app.Groups))
 	}
 }
 

@@ -18,17 +18,22 @@ import (
 //go:embed tpcc.wasm
 var module []byte
 
-// Procedures returns the native procedures, which the nodes need for the forms tpcc.Native and tpcc.Grouped.
+// Procedures returns the native procedures and views, which nodes need for the forms tpcc.Native and tpcc.Grouped.
 func Procedures() (all []udf.Function) {
 	unknownItem := udf.Error(app.CodeUnknownItem, app.ErrUnknownItem.Error())
 	for _, kind := range app.Kinds {
-		access := udf.Keyspaces
+		name := procedureName(tpcc.Native, kind)
+		grouped := procedureName(tpcc.Grouped, kind)
 		if kind.ReadOnly() {
-			access = udf.ReadKeyspaces
+			all = append(all,
+				udf.View(name, app.View(), udf.Raw(), udf.Keyspaces(app.Keyspaces...)),
+				udf.View(grouped, app.GroupedView(), udf.Raw(), udf.Keyspaces(app.Groups)))
+		} else {
+			all = append(all,
+				udf.Procedure(name, app.Procedure(unknownItem), udf.Raw(), udf.Keyspaces(app.Keyspaces...)),
+				udf.Inline(udf.Procedure(grouped, app.GroupedProcedure(unknownItem),
+					udf.Raw(), udf.Keyspaces(app.Groups))))
 		}
-		all = append(all,
-			udf.Procedure(procedureName(tpcc.Native, kind), app.Procedure(unknownItem), udf.Raw(), access(app.Keyspaces...)),
-			udf.Inline(udf.Procedure(procedureName(tpcc.Grouped, kind), app.GroupedProcedure(unknownItem), udf.Raw(), access(app.Groups))))
 	}
 	return all
 }
@@ -61,7 +66,7 @@ func prepareProcedures(ctx context.Context, db *client.DB, o *tpcc.Options) erro
 	return nil
 }
 
-// call runs a request as a procedure.
+// call runs a request as a procedure or, if it only reads, as a view.
 func (s *store) call(ctx context.Context, form tpcc.Form, home txn.Key, r *app.Request) (*app.Response, error) {
 	f := client.NewFunc[[]byte, []byte](procedureName(form, r.Kind), client.Raw)
 	result, err := f.Call(ctx, s.tables[home.Keyspace].Home(home.Key), app.Encode(r))
