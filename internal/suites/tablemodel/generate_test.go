@@ -15,7 +15,15 @@ type step struct {
 	Table       string `json:"table"`
 	Transaction bool   `json:"transaction"`
 	Ops         []op   `json:"ops"`
+	Partition   raw    `json:"partition,omitempty"` // if set, the step uses no other
+	Detour      bool   `json:"detour,omitempty"`    // a function first reads a key outside its home range
 	want        []any
+}
+
+func (s step) onlyReads() bool {
+	return !slices.ContainsFunc(s.Ops, func(o op) bool {
+		return o.Loop != nil || !slices.Contains([]string{"get", "get_many", "scan", "count"}, o.Op)
+	})
 }
 
 // op is an operation as the interpreters get it. "rewrite" gets a record, and puts it back with one more field.
@@ -32,6 +40,8 @@ type op struct {
 	Page       int         `json:"page,omitempty"` // the size of a scan's pages in Go; with 0, it calls Scan
 	Query      *query      `json:"query,omitempty"`
 	Partition  raw         `json:"partition,omitempty"`
+	Form       int         `json:"form,omitempty"`   // how a guest in TypeScript calls its SDK
+	Misuse     bool        `json:"misuse,omitempty"` // the operation is invalid, whatever the rows are
 }
 
 type selection struct {
@@ -43,6 +53,8 @@ type selection struct {
 	Before  raw    `json:"before,omitempty"`
 	Reverse bool   `json:"reverse,omitempty"`
 	Offset  int    `json:"offset,omitempty"`
+	Limit   int    `json:"limit,omitempty"`
+	Cursor  string `json:"cursor,omitempty"`
 }
 
 // onTable returns the operation as package txops takes it.
@@ -70,16 +82,17 @@ type query struct {
 type generator struct {
 	*rand.Rand
 	model
-	table  string
-	size   int
-	fields []field // the scalars outside the key
-	tags   field   // an array
-	steps  []step
+	layout
+	partition raw // that of the next step, if the layout is confined
+	size      int
+	fields    []field // the scalars outside the key
+	tags      field   // an array
+	steps     []step
 }
 
 // generate returns the steps of a seed for a new table with about size rows. The table's name begins with keyspace.
 func generate(seed uint64, keyspace string, size int) []step {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), table: keyspace, size: size}
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), layout: layout{table: keyspace}, size: size}
 	g.create(int(seed))
 	for range size / 20 {
 		g.add(true, several(20, func() op { return op{Op: "put", Record: g.row()} })...)
@@ -88,7 +101,7 @@ func generate(seed uint64, keyspace string, size int) []step {
 		switch g.IntN(10) {
 		case 0:
 			added := g.newIndex(g.candidate())
-			g.add(false, op{Op: "define", Definition: &definition{g.Key, append(slices.Clip(g.Indexes), added)}})
+			g.add(false, op{Op: "define", Definition: &definition{g.Key, append(slices.Clip(g.Indexes), added), false}})
 		case 1, 2, 3:
 			g.add(false, g.queries()...)
 		case 4, 5:
@@ -115,7 +128,7 @@ func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 
 // add appends a step. It leaves invalid operations out of transactions, because over HTTP they fail the whole transaction.
 func (g *generator) add(transaction bool, ops ...op) {
-	s := step{Table: g.table, Transaction: transaction}
+	s := step{Table: g.table, Transaction: transaction, Partition: g.partition}
 	for _, o := range ops {
 		before := slices.Clone(g.rows)
 		if want := g.apply(o); transaction && bytes.Contains(encode(want), encode(refused("invalid"))) {
@@ -129,7 +142,7 @@ func (g *generator) add(transaction bool, ops ...op) {
 	}
 }
 
-func (g *generator) partitioned() bool { return strings.Contains(g.table, ":") }
+func (g *generator) partitioned() bool { return strings.Contains(g.table, ":") && !g.colocated }
 
 // create defines the table. Any three successive seeds have all types, and all three kinds of keys.
 func (g *generator) create(seed int) {
@@ -140,6 +153,11 @@ func (g *generator) create(seed int) {
 	if seed%3 == 2 {
 		g.table += ":rows"
 	}
+	g.define(seed)
+}
+
+// define chooses the fields and the indexes of a table that has its key, and adds the step that creates it.
+func (g *generator) define(seed int) {
 	for i, name := range []string{"a", "b", "o.c"} {
 		f := field{name, fieldTypes[(3*seed+i)%len(fieldTypes)], pick(g, "", "?", "??")}
 		g.fields = append(g.fields, f)
@@ -151,7 +169,7 @@ func (g *generator) create(seed int) {
 	x := g.newIndex(g.tags)
 	x.Unique = x.Unique && g.size < 50
 	g.Indexes = append(g.Indexes, x)
-	g.add(false, op{Op: "define", Definition: &definition{g.Key, g.Indexes}})
+	g.add(false, op{Op: "define", Definition: &definition{g.Key, g.Indexes, g.colocated}})
 }
 
 func (g *generator) newIndex(f field) index {
@@ -162,7 +180,8 @@ func (g *generator) newIndex(f field) index {
 	if first := pick(g, g.fields...); f == g.tags && !slices.Contains(x.Fields, first) && g.oneIn(3) {
 		x.Fields = slices.Insert(x.Fields, 0, first)
 	}
-	if g.partitioned() && !g.oneIn(3) {
+	mayBeLocal := g.partitioned() && (!g.global || len(g.Indexes) != 1)
+	if g.local || mayBeLocal && !g.oneIn(3) {
 		x.Fields = slices.Insert(x.Fields, 0, g.Key[0])
 	}
 	return x
@@ -177,8 +196,15 @@ func (g *generator) value(f field) raw {
 	if f == id {
 		return encode(1 + g.IntN(10*g.size))
 	}
+	if g.partition != nil && f == g.Key[0] {
+		return raw(pick(g, strings.Fields(f.kind.values[f.rank(g.partition)])...))
+	}
 	return raw(pick(g, strings.Fields(pick(g, f.kind.values...))...))
 }
+
+// mayMisspell reports whether all paths store a name as it is given. A client's writes to a colocated table, unlike
+// those of an app, store declared fields under their declared names.
+func (g *generator) mayMisspell() bool { return !g.colocated }
 
 // members returns random fields for a row or a patch.
 func (g *generator) members() row {
@@ -199,7 +225,7 @@ func (g *generator) members() row {
 			in, name = row{}, child
 			r[parent] = pick[any](g, in, in, in, in, raw("null"))
 		}
-		if g.oneIn(8) {
+		if g.mayMisspell() && g.oneIn(8) {
 			name = strings.ToUpper(name)
 		}
 		switch n := g.IntN(60); {
@@ -218,7 +244,7 @@ func (g *generator) row() row {
 	r := g.members()
 	for _, f := range g.Key {
 		r[f.name] = g.value(f)
-		if g.oneIn(10) {
+		if g.mayMisspell() && g.oneIn(10) {
 			r[strings.ToUpper(f.name)] = g.value(f)
 		}
 	}
@@ -227,10 +253,13 @@ func (g *generator) row() row {
 
 // values returns values for fields. They are usually those of a row, in any spelling.
 func (g *generator) values(fields []field) []raw {
-	if len(g.rows) == 0 || g.oneIn(8) {
+	rows := slices.DeleteFunc(slices.Clone(g.rows), func(r row) bool {
+		return g.partition != nil && g.Key[0].of(r) != g.Key[0].rank(g.partition)
+	})
+	if len(rows) == 0 || g.oneIn(8) {
 		return convert(fields, g.value)
 	}
-	r := pick(g, g.rows...)
+	r := pick(g, rows...)
 	return convert(fields, func(f field) raw {
 		switch rank := f.indexed(r); {
 		case f == id:
@@ -266,7 +295,11 @@ func (g *generator) write() op {
 	return o
 }
 
-func (g *generator) anyIndex() index { return pick(g, append([]index{g.index("")}, g.Indexes...)...) }
+// anyIndex returns the primary key, or an index that the step may read.
+func (g *generator) anyIndex() index {
+	all := append([]index{g.index("")}, g.Indexes...)
+	return pick(g, slices.DeleteFunc(all, func(x index) bool { return g.confined && x.Fields[0] != g.Key[0] })...)
+}
 
 func (g *generator) get() op {
 	x := g.anyIndex()
@@ -282,6 +315,9 @@ func (g *generator) get() op {
 func (g *generator) scan() op {
 	x := g.anyIndex()
 	n := g.IntN(len(x.Fields) + 1)
+	if g.confined {
+		n = max(n, 1)
+	}
 	s := &selection{Index: x.Name, Equal: g.values(x.Fields[:n]), Reverse: g.oneIn(3), Offset: pick(g, 0, 0, 1, 7)}
 	if n < len(x.Fields) {
 		*pick(g, &s.From, &s.After, new(raw), new(raw)) = g.value(x.Fields[n])
@@ -301,6 +337,9 @@ func (g *generator) loop() op {
 	o := g.scan()
 	if !g.oneIn(3) {
 		o.Selection = &selection{Index: o.Selection.Index, Reverse: o.Selection.Reverse}
+		if g.confined {
+			o.Selection.Equal = []raw{g.partition}
+		}
 	}
 	o.Loop = slices.Insert(several(12, g.write), 1, o)
 	return o

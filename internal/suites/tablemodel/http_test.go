@@ -92,6 +92,14 @@ func (d *door) do(o op) any {
 	return r.Results[0]
 }
 
+func rewrite(o op, run func(op) any) any {
+	r := row{"rewritten": true}
+	for name, value := range decode[map[string]raw](encode(run(op{Op: "get", Key: o.Key}))) {
+		r[name] = value
+	}
+	return len(r) > 1 && string(encode(run(op{Op: "put", Record: r}))) == "null"
+}
+
 func (d *door) scan(o op) any {
 	fields, rows := decode[map[string]raw](encode(o.Selection)), []raw{}
 	if o.Page > 0 {
@@ -111,15 +119,23 @@ func (d *door) scan(o op) any {
 }
 
 func (d *door) page(fields map[string]raw, equal []raw) raw {
-	parameters := url.Values{"snapshot": {"true"}}
+	return d.ask("GET /v1/tables/"+d.table+"/records?snapshot=true&"+parametersOf(fields, equal).Encode(), nil)
+}
+
+// untextual has the values that would mean something else as text in a URL: null, and the wrong values of an ID.
+var untextual = []string{"null", "true", "1.5"}
+
+// parametersOf returns the parameters of a page.
+func parametersOf(fields map[string]raw, equal []raw) url.Values {
+	parameters := url.Values{}
 	for name, value := range fields {
 		parameters.Set(name, unquoted(value))
 	}
 	parameters["equal"] = convert(equal, unquoted)
-	if slices.ContainsFunc(equal, func(v raw) bool { return string(v) == "null" }) {
+	if slices.ContainsFunc(equal, func(v raw) bool { return slices.Contains(untextual, string(v)) }) {
 		parameters["equal"], parameters["equal_json"] = nil, []string{string(encode(equal))}
 	}
-	return d.ask("GET /v1/tables/"+d.table+"/records?"+parameters.Encode(), nil)
+	return parameters
 }
 
 func unquoted(value raw) string {

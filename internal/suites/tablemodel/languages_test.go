@@ -20,31 +20,6 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 
-func TestModelInAProcedure(t *testing.T) {
-	testflag.Program(t, "npm")
-	c, project := startNode(t), filepath.Join(t.TempDir(), "model")
-	locus := func(args ...string) {
-		_, err := c.Command(t.Context(), args...)
-		require.NoError(t, err)
-	}
-	scaffold := exec.CommandContext(t.Context(), clustertest.Binary(t), "fn", "new", "--lang", "ts", "model")
-	scaffold.Dir = filepath.Dir(project)
-	require.NoError(t, scaffold.Run())
-	copyFile(t, "testdata/procedure.mjs", filepath.Join(project, "main.ts"))
-	runProgram(t, c, "npm", "install", "--prefix", project, "--omit=dev", "--prefer-offline", "--no-audit", "--no-fund")
-	locus("fn", "build", project)
-	locus("fn", "register", filepath.Join(project, "model.wasm"), "--timeout", "2m")
-	forSeeds(t, c, "procedure", func(t *testing.T, d *door, keyspace string, steps []step) {
-		for i, s := range steps {
-			if first := s.Ops[0].Op; first == "define" || first == "query" {
-				compare(t, steps, i, encode(d.run(s)))
-			} else {
-				compare(t, steps, i, d.ask("POST /v1/call/step?keyspace="+keyspace+"&home=home", s))
-			}
-		}
-	})
-}
-
 func TestModelInTheClients(t *testing.T) {
 	installed := os.Getenv("LOCUS_CLIENTS")
 	if installed == "" {

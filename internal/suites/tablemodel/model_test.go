@@ -146,8 +146,9 @@ func (x index) refuses(r row, others []row) any {
 func refused(code string) any { return map[string]string{"refused": code} }
 
 type definition struct {
-	Key     []field `json:"key"`
-	Indexes []index `json:"indexes"`
+	Key       []field `json:"key"`
+	Indexes   []index `json:"indexes"`
+	Colocated bool    `json:"colocated,omitempty"`
 }
 
 // model is a table. Its rows are in the order of their keys, and are replaced instead of changed.
@@ -169,6 +170,9 @@ func (m *model) find(key []int) (int, bool) {
 
 // apply returns the result of an operation.
 func (m *model) apply(o op) any {
+	if o.Misuse {
+		return refused("invalid")
+	}
 	switch o.Op {
 	case "define":
 		return m.define(*o.Definition)
@@ -202,12 +206,16 @@ func (m *model) apply(o op) any {
 		m.rows = slices.Delete(m.rows, i, i+1)
 	case o.Op == "rewrite" && found:
 		m.rows[i] = patched(m.rows[i], row{"rewritten": raw("true")})
-	case o.Op == "update" && found:
-		if refusal := m.write("put", patched(m.rows[i], o.Set)); refusal != nil {
+	case o.Set != nil && found:
+		change := patched
+		if o.Op == "replace_fields" {
+			change = replaced
+		}
+		if refusal := m.write("put", change(m.rows[i], o.Set)); refusal != nil {
 			return refusal
 		}
 		return m.rows[i]
-	case o.Op == "update":
+	case o.Set != nil:
 		return refused("record_not_found")
 	}
 	return found
@@ -265,6 +273,14 @@ func patched(old, patch row) row {
 	return r
 }
 
+func replaced(old, fields row) row {
+	r := maps.Clone(old)
+	for name, value := range fields {
+		r[r.member(name)] = value
+	}
+	return r
+}
+
 // scan returns each row, followed by the results of the operations that the loop runs for it.
 func (m *model) scan(o op) any {
 	s := o.Selection
@@ -304,7 +320,11 @@ func (m *model) scan(o op) any {
 			rows, seen[i] = append(rows, m.rows[i]), true
 		}
 	}
-	for i, r := range rows[min(s.Offset, len(rows)):] {
+	rows = rows[min(s.Offset, len(rows)):]
+	if s.Limit > 0 {
+		rows = rows[:min(s.Limit, len(rows))]
+	}
+	for i, r := range rows {
 		results = append(results, r)
 		if i < len(o.Loop) {
 			results = append(results, m.apply(o.Loop[i]))

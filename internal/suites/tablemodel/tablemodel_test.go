@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/suites/tablemodel/testdata/interpreter"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
@@ -61,6 +62,12 @@ func TestModel(t *testing.T) {
 		})
 	}
 	require.Len(t, accesses, 2, "some queries must use an index, and some must not")
+}
+
+// transact returns the results of a step in a transaction.
+func transact(tx txn.Tx, s step) ([]any, error) {
+	outcome, err := interpreter.In(tx).Run(decode[interpreter.Step](encode(s)))
+	return outcome.Results, err
 }
 
 // compare fails at the first result of a step that differs from the model's.
