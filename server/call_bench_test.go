@@ -198,13 +198,18 @@ func (c callCase) measure(b *testing.B, module appclient.Module) {
 
 // sequencerMicroseconds returns the time of a CPU profile's samples in sequencers. That includes the commands of the
 // queue's worker, and the deletion of outcomes.
-func sequencerMicroseconds(b *testing.B, profile string) float64 {
-	top := commandOutput(b, "", "go", "tool", "pprof", "-top", "-cum", "-unit=us", profile)
-	row := regexp.MustCompile(`(\d+)us +[\d.]+% +\S+/raftstore\.\(\*sequencer\)\.step\n`).FindStringSubmatch(top)
-	require.NotNil(b, row, top)
-	us, err := strconv.ParseFloat(row[1], 64)
-	require.NoError(b, err)
-	return us
+func sequencerMicroseconds(b *testing.B, profile string) (total float64) {
+	top := commandOutput(b, "", "go", "tool", "pprof", "-top", "-cum", "-unit=us", "-nodefraction=0", profile)
+
+	// The samples in a guest's machine code have no stack. During sales, guests run only in the sequencer.
+	for _, function := range []string{"/raftstore.(*sequencer).step", "runtime._ExternalCode"} {
+		row := regexp.MustCompile(`(\d+)us +[\d.]+% +\S*` + regexp.QuoteMeta(function) + `\n`).FindStringSubmatch(top)
+		require.NotNil(b, row, "the profile has no samples in %s:\n%s", function, top)
+		us, err := strconv.ParseFloat(row[1], 64)
+		require.NoError(b, err)
+		total += us
+	}
+	return total
 }
 
 // ticketsModule reads the app's module, or builds it as a user does.
