@@ -49,15 +49,16 @@ func cacheKey(info *locuspb.FunctionInfo) string { return info.Name + "\x00" + i
 func (f *Manager) cached(info *locuspb.FunctionInfo) (Function, bool) {
 	v := functionVersion{info.Name, info.Version}
 	f.mu.RLock()
-	c, ok := f.mu.compiled[cacheKey(info)]
-	if ok && (v.version == 0 || f.mu.versions[v] == c) { // 0: it is about to be registered
+	c, ok := f.mu.versions[v]
+	if v.version == 0 { // it is about to be registered
+		c, ok = f.mu.compiled[cacheKey(info)]
+	}
+	if ok && c.hash == info.Hash && !c.evicted.Load() {
 		defer f.mu.RUnlock()
 		return f.use(c, info.Version), true
 	}
 	f.mu.RUnlock()
-	if !ok {
-		return Function{}, false
-	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if c, ok = f.mu.compiled[cacheKey(info)]; !ok {
