@@ -3,6 +3,8 @@ package server
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/locuskv/locus/udf"
 )
 
 // versionGuest returns a module whose every output is the byte v, so that a result shows which versions made it:
@@ -13,9 +15,9 @@ func versionGuest(v byte) []byte {
 	return guestOf(manifest, nil, v)
 }
 
-// spinningGuest returns a module with the procedure spin, which returns "s" after ten million turns of a loop for each
-// byte of its argument.
-func spinningGuest() []byte {
+// spinningGuest returns a module with the procedure or view spin, which returns "s" after ten million turns of a
+// loop for each byte of its argument.
+func spinningGuest(kind udf.Kind) []byte {
 	const (
 		get    = 0x20
 		set    = 0x21
@@ -23,7 +25,7 @@ func spinningGuest() []byte {
 		length = 2
 		i32    = 0x41
 	)
-	return guestOf("locus 1\nfunction spin procedure raw\nkeyspace default\n", slices.Concat(
+	return guestOf("locus 1\nfunction spin "+kind.String()+" raw\nkeyspace default\n", slices.Concat(
 		[]byte{get, length, i32}, sleb(10_000_000), []byte{0x6c, set, length}, // i32.mul
 		[]byte{0x03, 0x40, get, length, i32, 1, 0x6b, tee, length, i32, 0, 0x4a, 0x0d, 0, 0x0b}, // loop: i32.sub, i32.gt_s, br_if
 	), 's')

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/txn"
@@ -217,7 +218,7 @@ func TestT29AGuestThatNeedsMoreFuelRunsInTheLoop(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, db := startWithFunctions(t, 1)
-		_, err := db.RegisterFunction(t.Context(), "spin", spinningGuest())
+		_, err := db.RegisterFunction(t.Context(), "spin", spinningGuest(udf.KindProcedure))
 		require.NoError(t, err)
 		for _, argument := range []string{"", "x"} {
 			got, err := client.NewFunc[string, string]("spin", client.Raw).Call(t.Context(), db.Keyspace("default").Home([]byte("k")), argument)
@@ -225,6 +226,43 @@ func TestT29AGuestThatNeedsMoreFuelRunsInTheLoop(t *testing.T) {
 			require.Equal(t, "s", got)
 		}
 		require.Equal(t, procedure.Stats{AtHome: 1, Left: 1, InLoop: 1}, c.nodes()[0].procedures.Stats())
+	})
+}
+
+// Rule T29: nor is it a limit of a view. The fuel of the dropped run counts, but its error does not.
+func TestT29AViewThatNeedsMoreFuelLeavesItsWorker(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const workerFuel = 30_000_000
+		c, db := startWithFunctions(t, 1)
+		_, err := db.RegisterFunction(t.Context(), "spin", spinningGuest(udf.KindView))
+		require.NoError(t, err)
+		spin := client.NewFunc[string, string]("spin", client.Raw)
+		stats := func() *locuspb.FunctionStats {
+			return c.nodes()[0].functions.State(&locuspb.FunctionStateRequest{Name: "spin"}).Stats[0]
+		}
+
+		var fuel uint64
+		for _, target := range []client.Target{db, db.Keyspace("default").Home([]byte("k"))} {
+			got, err := spin.Do(t.Context(), target, "x")
+			require.NoError(t, err)
+			require.Equal(t, "s", got.Value)
+			fuel += workerFuel + got.Fuel
+		}
+		require.Equal(t, fuel, stats().Fuel)
+		require.EqualValues(t, 2, stats().Calls)
+		require.Empty(t, stats().Errors)
+		require.Empty(t, stats().LeftHome)
+
+		// Once that is the view's habit, it skips the workers.
+		for range 16 {
+			fuel = stats().Fuel
+			_, err = spin.Call(t.Context(), db, "x")
+			require.NoError(t, err)
+		}
+		got, err := spin.Do(t.Context(), db, "x")
+		require.NoError(t, err)
+		require.Equal(t, fuel+2*got.Fuel, stats().Fuel)
 	})
 }
 

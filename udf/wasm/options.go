@@ -43,8 +43,9 @@ type Options struct {
 	// MaxInstances of each module, plus one for each procedure. Default 256 MiB.
 	PoolBytes int64
 	// MaxInstances bounds the instances of one module, and so the number of its calls and accumulators in progress.
-	// Further ones wait. Procedures have as many again for runs in a sequencer, and share as many additional instances
-	// as fit into half of PoolBytes at their maximum size. Default 4.
+	// Further ones wait. Runs in a sequencer or on a node's view worker have as many again, or one for each processor if
+	// that is more. Other runs of procedures and views share as many additional instances as fit into half of PoolBytes
+	// at their maximum size. Default 4.
 	MaxInstances int
 	// Workers bounds how many guests, of all modules, run at once. Further ones wait. Default: the number of
 	// processors less one, at least 1.

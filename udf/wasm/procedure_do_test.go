@@ -87,6 +87,21 @@ func TestViewsTakeNoWorkerOfProcedures(t *testing.T) {
 	})
 }
 
+// A view on a node's worker holds up the views of all users, so it waits neither for long views nor for the guests of
+// sequencers. Fake time reports such a wait as a deadlock.
+func TestASequencedViewWaitsForNoOtherGuest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRuntime(t, Options{Workers: 1, MaxInstances: 1, PoolBytes: 1})
+		f := compile(t, r, "read", moduleFile(t, "testdata/tickets_c.wasm"))
+		for _, taken := range []chan struct{}{r.viewWorkers, r.workers, f.pool.slots} {
+			taken <- struct{}{}
+		}
+		out, err := f.CallProcedure(sequenced.With(ctx), seatsTx(t, 1, 0), udf.Info{}, udf.CodecRaw, []byte(listSeats))
+		require.NoError(t, err)
+		require.Contains(t, string(out.Result), "acme")
+	})
+}
+
 // slowScanTx calls wait before each record of a scan.
 type slowScanTx struct {
 	*watchedTx

@@ -33,10 +33,13 @@ type Runtime struct {
 	spareSlots chan struct{}
 	// viewWorkers and spareViewSlots are the same for views.
 	viewWorkers, spareViewSlots chan struct{}
-	budget                      *memoryBudget
-	modules                     moduleCache[*program]              // by the hash of the whole module
-	code                        moduleCache[wazero.CompiledModule] // by the hash of what wazero compiles
-	compiles                    bool                               // guests run as compiled code, and not in wazero's interpreter
+	// briefViewWorkers holds a token for each view that runs to its end (package sequenced), and so must not wait for a
+	// long one. There is one for each processor.
+	briefViewWorkers chan struct{}
+	budget           *memoryBudget
+	modules          moduleCache[*program]              // by the hash of the whole module
+	code             moduleCache[wazero.CompiledModule] // by the hash of what wazero compiles
+	compiles         bool                               // guests run as compiled code, and not in wazero's interpreter
 }
 
 // NewRuntime returns a runtime that uses wazero's compiler, or wazero's interpreter on platforms that the compiler
@@ -57,6 +60,7 @@ func NewRuntime(o Options) (*Runtime, error) {
 		procedureWorkers: make(chan struct{}, o.Workers),
 		spareSlots:       make(chan struct{}, o.PoolBytes/2/(int64(o.MemoryLimitPages)<<16)),
 		viewWorkers:      make(chan struct{}, o.Workers),
+		briefViewWorkers: make(chan struct{}, runtime.GOMAXPROCS(0)),
 		spareViewSlots:   make(chan struct{}, o.PoolBytes/2/(int64(o.MemoryLimitPages)<<16)),
 	}
 	if o.CacheDir != "" {
@@ -106,6 +110,8 @@ func (r *Runtime) acquireWorker(ctx context.Context, kind udf.Kind) (release fun
 // workersFor returns the workers of a kind of run. Views have their own, so that no writer waits for one.
 func (r *Runtime) workersFor(ctx context.Context, kind udf.Kind) chan struct{} {
 	switch {
+	case kind == udf.KindView && sequenced.Is(ctx):
+		return r.briefViewWorkers
 	case kind == udf.KindView:
 		return r.viewWorkers
 	case kind == udf.KindProcedure && !sequenced.Is(ctx):

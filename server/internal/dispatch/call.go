@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/observe/tracing"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
@@ -120,23 +121,47 @@ func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func()
 	})
 }
 
-// callPure runs a function that accesses no data, on this node, or a view without a home.
-func (d *Dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+// callWithoutKey runs a function that accesses no data, or a view without a home.
+func (d *Dispatcher) callWithoutKey(
+	ctx context.Context, req *locuspb.Request, tracked *tracing.Request, finish func(*locuspb.Response),
+) {
+	call, tl := req.GetCall(), tracked.Timeline()
+	var held functions.Function
+	end := func(resp *locuspb.Response) {
+		held.Release()
+		finish(resp)
+	}
+
+	d.admit(ctx, tl, end, func(ctx context.Context, wait bool) (ready bool, err error) {
+		if !wait {
+			held, ready = d.c.Functions.Ready(call.Function, call.Version)
+			return ready, nil
+		}
+
+		// The time for fetching the module counts against the request's timeout.
+		deadline := time.Now().Add(kvclient.TimeoutOf(req.TimeoutMs))
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		held, err = d.c.Functions.Resolve(ctx, call.Function, call.Version)
+		req.TimeoutMs = max(1, time.Until(deadline).Milliseconds())
+		return true, err
+	}, func() {
+		if held.Runnable.Kind() == udf.KindView {
+			d.c.Views(ctx, req, held, tracked, end)
+		} else {
+			go d.callPure(ctx, req, held, tl, end)
+		}
+	})
+}
+
+// callPure runs a function that accesses no data, on this node.
+func (d *Dispatcher) callPure(
+	ctx context.Context, req *locuspb.Request, f functions.Function, tl *timeline.Timeline, finish func(*locuspb.Response),
+) {
+	call := req.GetCall()
 	ctx, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
 	defer cancel()
-	tl.Enter(timeline.Load)
-	f, err := d.c.Functions.Resolve(ctx, call.Function, call.Version)
-	if err != nil {
-		finish(kvclient.ErrorResponse(err))
-		return
-	}
-	defer f.Release()
-	if f.Runnable.Kind() == udf.KindView {
-		tl.Enter(timeline.Function)
-		finish(d.c.Views(ctx, req, f))
-		return
-	}
-	tl.Enter(timeline.Queue)
+
 	select {
 	case d.pure <- struct{}{}:
 		defer func() { <-d.pure }()

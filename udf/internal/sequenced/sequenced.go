@@ -1,5 +1,5 @@
-// Package sequenced marks the context of a procedure that runs in the sequencer of its home range. All writes of the
-// range wait for such a run, so it gets the limits of a call on a key, and must not wait for other procedures.
+// Package sequenced marks the context of a run that others wait for: a procedure in the sequencer of its home range, or a
+// view on a worker. Such a run gets the limits of a call on a key, and must not wait for runs that have higher limits.
 package sequenced
 
 import "context"

@@ -23,6 +23,9 @@ const (
 	readBytes          = 1 << 20
 )
 
+// ErrStopping refuses a call after Close.
+var ErrStopping error = &api.UnavailableError{Reason: "the node is stopping"}
+
 // Calls are the running calls of one kind of function.
 type Calls struct {
 	bytes        int64
@@ -35,7 +38,11 @@ type Calls struct {
 
 // NewCalls returns room for calls that together use some bytes. kind is a plural noun.
 func NewCalls(kind string, bytes int64) *Calls {
-	c := &Calls{bytes: bytes, stacks: memoryPool("bytes of running "+kind, bytes/4), data: memoryPool("bytes of the records of "+kind, bytes*3/4)}
+	c := &Calls{
+		bytes:  bytes,
+		stacks: memoryPool("bytes of running "+kind, bytes/4),
+		data:   memoryPool("bytes of the records of "+kind, bytes*3/4),
+	}
 	c.life, c.stop = context.WithCancel(context.Background())
 	return c
 }
@@ -45,13 +52,16 @@ func (c *Calls) Begin(ctx context.Context, by share.Claimant, argument []byte) (
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.life.Err() != nil {
-		return nil, nil, &api.UnavailableError{Reason: "the node is stopping"}
+		return nil, nil, ErrStopping
 	}
+
+	// A call with a huge argument still fits if it is alone.
 	size := min(CallBytes+int64(len(argument)), c.bytes/4)
 	if err := c.stacks.Take(by, size); err != nil {
 		return nil, nil, err
 	}
 	c.running.Add(1)
+
 	ctx, cancel := context.WithCancel(ctx)
 	forget := context.AfterFunc(c.life, cancel)
 	return ctx, func() {
@@ -103,8 +113,10 @@ type Account struct {
 func (a *Account) charge(key, value []byte) error {
 	n := int64(recordBytes + len(key) + len(value))
 	if total := a.held.Load() + n; total > a.limit {
-		return &api.LimitError{What: "memory for the reads and writes of a procedure or a view", Limit: a.limit, Got: total}
+		const what = "memory for the reads and writes of a procedure or a view"
+		return &api.LimitError{What: what, Limit: a.limit, Got: total}
 	}
+
 	if err := a.pool.Take(a.by, n); err != nil {
 		return err
 	}
@@ -127,7 +139,8 @@ func (a *Account) Before(*fulltx.Access) error { return nil }
 
 // After implements fulltx.Hooks.
 func (a *Account) After(access *fulltx.Access, err error) error {
-	if err != nil || access.Kind == fulltx.ReadNext && !access.Found || access.Metadata {
+	endOfScan := access.Kind == fulltx.ReadNext && !access.Found
+	if err != nil || endOfScan || access.Metadata {
 		return err
 	}
 	return access.Each(func(one *fulltx.Access) error { return a.charge(one.Key, one.Value) })
@@ -138,16 +151,21 @@ type splitReads struct{ fulltx.Wrapper }
 
 func (s *splitReads) GetMany(keys ...txn.Key) ([][]byte, error) {
 	all := make([][]byte, 0, len(keys))
-	for n, largest := minReads, 1; len(all) < len(keys); n = min(max(readBytes/largest, minReads), maxReads) {
+	n := minReads
+	largest := 1
+	for len(all) < len(keys) {
 		some := keys[len(all):min(len(all)+n, len(keys))]
 		values, err := s.Wrapper.GetMany(some...)
 		if err != nil {
 			return nil, err
 		}
+		all = append(all, values...)
+
+		// The next values are probably no larger than those so far.
 		for _, value := range values {
 			largest = max(largest, len(value))
 		}
-		all = append(all, values...)
+		n = min(max(readBytes/largest, minReads), maxReads)
 	}
 	return all, nil
 }

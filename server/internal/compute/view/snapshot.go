@@ -22,13 +22,16 @@ type snapshot struct {
 	knownBytes int
 }
 
+// Get answers a repeated read from memory. That is safe, because a snapshot never changes.
 func (s *snapshot) Get(keyspace string, key []byte) (value []byte, found bool, err error) {
 	if strings.HasSuffix(keyspace, tables.IndexSuffix) && s.keyspaces != nil {
 		s.readDefinitions(key)
 	}
+
 	if value, ok := s.known[[2]string{keyspace, string(key)}]; ok {
-		return bytes.Clone(value), value != nil, nil
+		return bytes.Clone(value), value != nil, nil // the view may modify its copy
 	}
+
 	if value, found, err = s.Reader.Get(keyspace, key); err == nil {
 		s.remember(keyspace, key, value)
 	}
@@ -45,12 +48,14 @@ func (s *snapshot) readDefinitions(key []byte) {
 		}
 	}
 	s.keyspaces = nil
+
 	values, _ := s.ahead.GetMany(wanted...) // the view may not need a table that is missing or unavailable
 	for i, value := range values {
 		s.remember(wanted[i].Keyspace, key, value)
 	}
 }
 
+// remember keeps a value for Get, while all of them fit into the memory that the call has been charged for.
 func (s *snapshot) remember(keyspace string, key, value []byte) {
 	const entryBytes = 64
 	if size := s.knownBytes + entryBytes + len(key) + len(value); size <= procedure.CallBytes {
