@@ -45,7 +45,8 @@
 //	replica   a replica's state and size, splits, membership changes, removal
 //	merge     merging a range with its right neighbor (merge)
 //	snapshot  sending, receiving and ingesting snapshots
-//	eval      the sequencer, which turns commands into entries (entry, overlay, session, fairqueue, keyqueue, fulldisk)
+//	eval      the sequencer, which turns commands into entries (entry, overlay, session, outcomes, fairqueue, keyqueue,
+//	          fulldisk)
 //	read      leases, ReadIndex, read-only calls, the three caches
 //	txn       the transaction coordinator, locks and lock waits (footprint, locks, reserve)
 //	job       tasks, messages, and the steps of jobs, triggers, windows and schedules (jobeval, keyrecord)

@@ -281,8 +281,9 @@ func (b *batch) close(c *command) {
 	b.addAnswer(c, &locuspb.Response{Timestamp: uint64(b.entry.TS)})
 }
 
-// finish adds the causes of its writes and the changes of sessions to the entry.
+// finish adds outcomes, the causes of its writes and the changes of sessions to the entry.
 func (b *batch) finish(commands int) {
+	b.writeOutcomes()
 	b.recordCauses()
 	b.removeSpent()
 	if !b.pruned && (len(b.entry.Data) > 0 || len(b.order) > 0) {

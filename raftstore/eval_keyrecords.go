@@ -38,6 +38,7 @@ func (b *batch) setRecord(r *keyrecord.Record) {
 // dropRecord deletes a key record with the entry.
 func (b *batch) dropRecord(r *keyrecord.Record) {
 	b.hold(r, 0)
+	b.q.outcomes.Deleted(r)
 	b.addRecord(entry.RecordWrite{Key: r.EncodeKey()})
 }
 

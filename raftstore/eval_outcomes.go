@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/version"
@@ -17,10 +18,10 @@ import (
 )
 
 // Rule B8: The outcome of an idempotency key commits with its command.
-// It is a key record at the command's first key, so it follows that key through splits, merges and snapshots, and takes
-// no memory. The sequencer looks for it in the overlay and the engine, before it looks at the session. A command that
-// finds it does nothing, and its response waits for the delivery of the first command's writes (rule T9). Refusals that
-// depend on the data are outcomes too, and so are results without writes.
+// It is in a key record at the command's first key, so it follows that key through splits, merges and snapshots. The
+// record is its own, or a bundle (rule B10). The sequencer looks for it in the overlay and the engine, before it looks at
+// the session. A command that finds it does nothing, and its response waits for the delivery of the first command's
+// writes (rule T9). Refusals that depend on the data are outcomes too, and so are results without writes.
 //
 // Without it: a response is lost, the caller sends the request to another node, and a counter rises by two. Or the retry
 // is told that its condition has failed, and a delayed copy then succeeds.
@@ -61,14 +62,14 @@ func timeLeft(k *locuspb.Idempotency, now hlc.Timestamp) time.Duration {
 // answerKeyed answers a command whose idempotency key has an outcome or has expired, and reports whether the command is finished.
 func (b *batch) answerKeyed(c *command) bool {
 	k := c.req.Idempotency
-	rec, err := b.reader.record(keyrecord.Outcome, message.RoutingKey(c.req), k.Id)
-	if rec == nil && err == nil && k.UnboundId != nil {
-		rec, err = b.reader.record(keyrecord.Outcome, message.RoutingKey(c.req), k.UnboundId)
+	body, err := b.findOutcome(c.req, k.Id)
+	if body == nil && err == nil && k.UnboundId != nil {
+		body, err = b.findOutcome(c.req, k.UnboundId)
 	}
 	if b.fail(err) != nil {
 		return true
 	}
-	if rec == nil {
+	if body == nil {
 		left := timeLeft(k, b.entry.TS)
 		if left <= 0 {
 			// This clock may be ahead by the maximum offset, and that of an earlier copy's leaseholder behind by as
@@ -79,13 +80,29 @@ func (b *batch) answerKeyed(c *command) bool {
 		return left <= 0
 	}
 	resp := &locuspb.Response{}
-	if kept, same := bytes.CutPrefix(rec.Body, k.Request); !same {
+	if kept, same := bytes.CutPrefix(body, k.Request); !same {
 		resp.Error = api.ToProto(api.ErrKeyReused)
 	} else if err := resp.UnmarshalVT(bytes.Clone(kept)); err != nil {
 		b.failed = fmt.Errorf("raftstore: outcome of an idempotency key in range %s: %w", b.q.r.id, err)
 	}
 	b.addAnswer(c, resp)
 	return true
+}
+
+// findOutcome returns the stored outcome of a command under one of its IDs, or nil if there is none.
+func (b *batch) findOutcome(req *locuspb.Request, id []byte) ([]byte, error) {
+	key := message.RoutingKey(req)
+	if until := req.Idempotency.UntilMs; until != 0 {
+		if body, err := b.q.outcomes.Find(b.reader.record, key, until, id); body != nil || err != nil {
+			return body, err
+		}
+	}
+
+	own, err := b.reader.record(keyrecord.Outcome, key, id)
+	if own == nil {
+		return nil, err
+	}
+	return own.Body, err
 }
 
 // keepOutcome stores the response to a command under its idempotency key, if it is final.
@@ -120,10 +137,29 @@ func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote 
 		keep = timeLeft(k, b.entry.TS)
 	}
 	encoded, _ := kept.MarshalVT() // it never fails
-	b.setRecord(&keyrecord.Record{
+	own := &keyrecord.Record{
 		Kind: keyrecord.Outcome, Key: key, ID: k.Id, Due: b.entry.TS.Add(keep), Revision: 1,
 		Body: slices.Concat(k.Request, encoded),
-	})
+	}
+
+	// A bundled outcome takes memory until it is deleted, so only one with a near deadline may be bundled.
+	if keep > outcomeScanEvery || s.opts.Gate.Version() < version.Bundles {
+		b.setRecord(own)
+		return
+	}
+	b.q.outcomes.Add(own, k.UntilMs)
+	b.bytes += len(key) + len(own.Body) + keys.WriteOverhead
+}
+
+// writeOutcomes adds the outcomes that may share bundles to the entry, after its last command.
+func (b *batch) writeOutcomes() {
+	records, err := b.q.outcomes.Flush(b.reader.record, b.entry.TS)
+	if b.fail(err) != nil {
+		return
+	}
+	for _, r := range records {
+		b.setRecord(r)
+	}
 }
 
 // isVerdict reports whether a request only stores the result of a transaction that has written nothing.

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/merge"
+	"github.com/locuskv/locus/raftstore/internal/outcomes"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/session"
@@ -177,6 +178,7 @@ type sequencer struct {
 	frozen   bool // for a merge, in the state that this step reads
 	overlay  *overlay.Overlay
 	sessions *session.Table
+	outcomes *outcomes.Index
 	// locks has the range's locks, with those that are proposed. bounds is the epoch at which it was loaded.
 	locks  *locks.Table
 	bounds uint64
@@ -203,6 +205,7 @@ type sequencer struct {
 func newSequencer(r *Replica) *sequencer {
 	q := &sequencer{r: r, queue: r.store.exec.NewQueue(QueueEval), overlay: &overlay.Overlay{}, timer: r.store.timer()}
 	q.stepping, q.reserved = q.step, reserve.NewTable(&r.store.reservations)
+	q.outcomes = outcomes.NewIndex(&r.store.outcomeBudget)
 	return q
 }
 
@@ -341,6 +344,7 @@ func (q *sequencer) begin() (*evalReader, *topology.Descriptor, bool) {
 		invariant.Check(q.base == s.applied.Count, "range %s: new bounds with entries in flight (A2)", r.id)
 		q.loadLocks(s)
 		q.loadExpiring(s)
+		q.outcomes.Clear() // another range may write the bundles of its keys, or has done so (rule B10)
 	}
 	if invariant.Enabled && q.base == s.applied.Count && q.locks.Len() != s.locks.Len() && !r.store.stopped() {
 		invariant.Fail("range %s: the sequencer has %d locks, the applied state %d (T3)",
@@ -765,6 +769,7 @@ func (q *sequencer) giveUp(err error) {
 	q.mu.Unlock()
 	q.overlay = &overlay.Overlay{}
 	q.sessions = nil
+	q.outcomes.Clear()
 	q.leaving = nil
 	if x := q.expiring.Swap(nil); x != nil {
 		x.Close()

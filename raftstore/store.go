@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
 	"github.com/locuskv/locus/raftstore/internal/liveness"
+	"github.com/locuskv/locus/raftstore/internal/outcomes"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/roster"
@@ -77,6 +78,8 @@ type Store struct {
 	// contended has the keys that transactions reserve without asking for it.
 	contended    reserve.Contended
 	reservations reserve.Account
+	// outcomeBudget is shared by the sequencers' indexes of outcomes.
+	outcomeBudget outcomes.Budget
 
 	applier   *applier
 	logWriter *logWriter

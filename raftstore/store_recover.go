@@ -54,6 +54,7 @@ func Open(o Options) (*Store, error) {
 		keyrecord.Lock: s.settleLock, keyrecord.Exclusive: s.forgetWhenDue, keyrecord.Outcome: s.scanOutcomes,
 	}
 	s.reservations.MaxBytes = o.WaitingBytes / 8
+	s.outcomeBudget.Limit = o.OutcomeIndexBytes
 	if o.RangeEnd == nil {
 		s.opts.RangeEnd = s.rangeEnd
 	}

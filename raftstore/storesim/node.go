@@ -144,6 +144,8 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate, PacedReplicas: n.c.pace, ProbedPeers: n.c.probedPeers,
 		HasQuota:    func(ids.KeyspaceID) bool { return n.c.quotas },
 		ExpiryBytes: []int64{1, 300, 1 << 20}[n.c.W.Rand.IntN(3)],
+
+		OutcomeIndexBytes: 600 << n.ID,
 	})
 }
 

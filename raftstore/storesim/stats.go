@@ -56,6 +56,7 @@ type Stats struct {
 	Swept             uint64 `must:"happen"` // expired records that replicas have deleted
 	Visitors          uint64 `must:"happen"` // short-lived clients (visitors.go)
 	Repeated          uint64 `must:"happen"` // commands that a restarted client repeated, and that got their first result
+	Bundles           uint64 `must:"happen"` // bundles of outcomes that replicas have written (crowds.go)
 	Jobs              uint64 `must:"happen"` // jobs that add 1 to every tally (jobs.go)
 	JobSteps          uint64 `must:"happen"`
 	JobSkips          uint64 `must:"happen"` // keys that jobs skipped because the function failed

@@ -57,6 +57,8 @@ func (e recordingEngine) Apply(batches []engine.Batch) error {
 				e.checkSwept(op, applied.TS)
 			} else if op.Key[0] == 'd' {
 				e.to.add(op, cmp.Or(commitOf(op, b.Ops), applied.TS))
+			} else if isBundle(op) {
+				e.stats.Bundles++
 			}
 		}
 	}

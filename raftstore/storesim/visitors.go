@@ -48,6 +48,9 @@ func (r *run) startVisitors() {
 	w.After(w.Between(200*time.Millisecond, 4*time.Second), "visitor", func() {
 		if r.chaos && !r.c.lull.postpones(r.startVisitors) {
 			r.addVisitor(w.Between(0, 20*time.Second))
+			if w.Chance(0.2) {
+				r.addCrowd()
+			}
 			r.startVisitors()
 		}
 	})
@@ -145,7 +148,7 @@ func (v *visitor) submit(req *locuspb.Request, deadline time.Duration, id *clien
 			return
 		}
 		v.inflight--
-		if d.Err != nil && !acceptable(d.Err) && !errors.Is(d.Err, errLeft) {
+		if d.Err != nil && !acceptable(d.Err) && !errors.Is(d.Err, errLeft) && !errors.Is(d.Err, api.ErrKeyExpired) {
 			v.r.c.violate(fmt.Errorf("visitor %d: %w", v.id, d.Err))
 		}
 		f(d)

@@ -99,11 +99,15 @@ const (
 	Regions Number = 19
 	// Erasure adds erasures, audited keyspaces, and compressed blocks in the engine.
 	Erasure Number = 20
+	// Bundles lets the outcomes of idempotency keys with a deadline share key records.
+	Bundles Number = 21
+	// InlinePayloads lets a job of a work queue have a small payload inside its record.
+	InlinePayloads = Bundles
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Erasure
+const Supported = Bundles
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
+	"github.com/locuskv/locus/raftstore/internal/outcomes"
 	"github.com/locuskv/locus/raftstore/internal/session"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
@@ -120,6 +121,9 @@ func (s *Survey) writtenAt(rec *keyrecord.Record) (hlc.Timestamp, error) {
 	case keyrecord.Receipt:
 		return leadingTimestamp(rec.ID), nil
 	case keyrecord.Outcome:
+		if outcomes.IsBundle(rec) {
+			return hlc.Timestamp(rec.Revision), nil
+		}
 		var resp locuspb.Response
 		err := resp.UnmarshalVT(rec.Body[idempotency.SumLen:])
 		return hlc.Timestamp(resp.Timestamp), err
