@@ -17,7 +17,9 @@ import (
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/lockqueue"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
 // fill restores all keyspaces under their temporary names, and reads them back.
@@ -209,6 +211,9 @@ func (f *filler) copy(ctx context.Context, w *client.BulkWriter, i int, read met
 		read.add(r.Key, r.Value)
 		if lockqueue.IsRecord(r.Key, r.Value) { // rule O17
 			continue
+		}
+		if f.version < uint32(version.InlinePayloads) && queuefmt.HasInlinePayload(r.Key, r.Value) {
+			return fmt.Errorf("the jobs of a queue need cluster version %d: see locus upgrade", version.InlinePayloads)
 		}
 		var o []client.WriteOption
 		if r.Expires == 0 {

@@ -141,6 +141,9 @@ func (h *Home) Span() keys.Span { return h.batch.desc.Span }
 // Timestamp returns the timestamp of the run's writes.
 func (h *Home) Timestamp() hlc.Timestamp { return h.batch.entry.TS }
 
+// ClusterVersion returns the highest version that this node knows to be active.
+func (h *Home) ClusterVersion() version.Number { return h.batch.q.r.store.opts.Gate.Version() }
+
 // Get reads a key, which it does not retain. The caller owns the value, which is nil if there is no record. expires is 0
 // if the record never expires.
 func (h *Home) Get(key []byte) (value []byte, expires hlc.Timestamp, err error) {

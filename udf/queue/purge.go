@@ -22,9 +22,9 @@ func (c *call) purge() (more bool) {
 	}
 
 	for !c.empty() && jobs < sweepJobs {
-		job, _ := load[queuefmt.Ready](c, c.keys.Position(c.state.Head))
-		remove(c.keys.Position(c.state.Head), job.ID)
-		c.state.Head++
+		job, _ := c.pop()
+		c.deletePayload(job.ID, job.Inline)
+		jobs++
 	}
 	for _, job := range scan[queuefmt.Incoming](c, c.keys.Inbox(), c.keys.Inbox()) {
 		remove(c.keys.Incoming(job.record.ID), job.record.ID)

@@ -30,7 +30,8 @@ const maxMillis = 1 << 44
 // Invariant: it accesses only keys that begin with the key of the call. Its callers need no grant on the rest of the group.
 func Function() udf.Function { return Gated(nil) }
 
-// Gated is Function for a node. Unless gate is nil, it refuses the operations that the cluster's version lacks.
+// Gated is Function for a node. Unless gate is nil, it refuses the operations that the cluster's version lacks, and puts
+// the payloads of new jobs inline as soon as that version allows it.
 func Gated(gate *version.Gate) udf.Function {
 	f := udf.ReadWriteOf(queuefmt.Function, func(_ context.Context, tx udf.StoreTx, info udf.Info, arg []byte) ([]byte, error) {
 		r, data, err := queuefmt.Decode[queuefmt.Request](arg)
@@ -41,6 +42,7 @@ func Gated(gate *version.Gate) udf.Function {
 			return nil, gate.Refuse(version.Apps)
 		}
 		c := call{tx: tx, keys: queuefmt.Keys(info.Key), now: info.Timestamp.Time().UnixMilli()}
+		c.inlines = gate != nil && gate.Version() >= version.InlinePayloads
 		result := queuefmt.Encode(c.run(r, data))
 		return result, c.err
 	})
@@ -59,6 +61,8 @@ type call struct {
 	keys          queuefmt.Keys
 	now           int64
 	state, stored state
+	// inlines says whether new jobs may have inline payloads. Existing jobs keep theirs in any case (rule R1).
+	inlines bool
 	// appended has the records of the last positions of the list, which are written only if the call does not claim them.
 	appended [][]byte
 	err      error
@@ -120,8 +124,7 @@ func (c *call) open(op queuefmt.Op) bool {
 func (c *call) perform(r queuefmt.Request, data []byte) (response queuefmt.Response, payload []byte) {
 	switch r.Op {
 	case queuefmt.Enqueue:
-		c.put(c.keys.Payload(r.ID), data)
-		c.schedule(queuefmt.Ready{ID: r.ID}, c.now+r.Millis)
+		c.enqueue(r, data)
 		response.ID = r.ID
 	case queuefmt.Claim:
 		response, payload = c.claimBatch(r)
@@ -162,14 +165,24 @@ func (c *call) perform(r queuefmt.Request, data []byte) (response queuefmt.Respo
 	return response, payload
 }
 
+// enqueue adds the job of an Enqueue or a Post request.
+func (c *call) enqueue(r queuefmt.Request, payload []byte) {
+	job := queuefmt.Job{Ready: queuefmt.Ready{ID: r.ID}}
+	if c.inlines && queuefmt.FitsInline(payload) {
+		job.Inline = payload
+	} else {
+		c.put(c.keys.Payload(r.ID), payload)
+	}
+	c.schedule(job, c.now+min(r.Millis, maxMillis))
+}
+
 // enqueueAll adds the jobs of Post requests.
 func (c *call) enqueueAll(posts []byte) {
 	for len(posts) > 0 && c.err == nil {
 		var r queuefmt.Request
 		r, posts, c.err = queuefmt.Decode[queuefmt.Request](posts)
 		size := min(r.Token, uint64(len(posts)))
-		c.put(c.keys.Payload(r.ID), posts[:size])
-		c.schedule(queuefmt.Ready{ID: r.ID}, c.now+min(r.Millis, maxMillis))
+		c.enqueue(r, posts[:size])
 		posts = posts[size:]
 	}
 }
@@ -210,23 +223,39 @@ func (c *call) claimBatch(r queuefmt.Request) (queuefmt.Response, []byte) {
 
 // claim delivers the first ready job. REQUIRES: there is one.
 func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
-	job, found := queuefmt.Ready{}, true
+	job, found := c.pop()
+	payload := job.Inline
+	if found && len(payload) == 0 {
+		payload, found = c.get(c.keys.Payload(job.ID))
+	}
+	if !found { // the job was deleted by hand, which must not block the queue
+		return queuefmt.Response{}, nil
+	}
+
+	job.Deliveries++
+	d := queuefmt.Timer{
+		Ready: job.Ready, Due: c.now + r.Millis, InFlight: true, Last: job.Deliveries >= r.MaxDeliveries, Token: newToken(),
+	}
+	c.own(d, job.Inline)
+	return queuefmt.Response{Found: true, Ready: job.Ready, Token: d.Token}, payload
+}
+
+// pop removes the first position from the list, and returns its job. REQUIRES: the list is not empty.
+func (c *call) pop() (job queuefmt.Job, found bool) {
+	var record []byte
 	if c.state.Tail-c.state.Head == uint64(len(c.appended)) {
-		job, _, _ = queuefmt.Decode[queuefmt.Ready](c.appended[0]) // this call has encoded it
+		record, found = c.appended[0], true
 		c.appended = c.appended[1:]
 	} else {
-		job, found = load[queuefmt.Ready](c, c.keys.Position(c.state.Head))
+		record, found = c.get(c.keys.Position(c.state.Head))
 		c.delete(c.keys.Position(c.state.Head))
 	}
 	c.state.Head++
-	payload, complete := c.get(c.keys.Payload(job.ID))
-	if !found || !complete { // the job was deleted by hand, which must not block the queue
-		return queuefmt.Response{}, nil
+
+	if found && c.err == nil {
+		job, _, c.err = queuefmt.DecodeReady(record)
 	}
-	job.Deliveries++
-	token := newToken()
-	c.own(queuefmt.Timer{Ready: job, Due: c.now + r.Millis, InFlight: true, Last: job.Deliveries >= r.MaxDeliveries, Token: token})
-	return queuefmt.Response{Found: true, Ready: job, Token: token}, payload
+	return job, found && c.err == nil
 }
 
 // newToken returns the token of a delivery. It is random, because a restore or a recovery takes back any counter, and
@@ -237,7 +266,7 @@ func newToken() uint64 { return 1<<52 | rand.Uint64N(1<<52) }
 // settle extends or ends a delivery, and reports whether it owned the job.
 func (c *call) settle(r queuefmt.Request, reason []byte) bool {
 	record, _ := c.get(c.keys.Position(r.Token))
-	d, owns := queuefmt.DeliveryOf(r.ID, record)
+	d, inline, owns := queuefmt.DeliveryOf(r.ID, record)
 	if !owns {
 		return false
 	}
@@ -245,15 +274,15 @@ func (c *call) settle(r queuefmt.Request, reason []byte) bool {
 	switch r.Op {
 	case queuefmt.Extend:
 		d.Due = c.now + r.Millis
-		c.own(d)
+		c.own(d, inline)
 	case queuefmt.Ack:
 		c.delete(c.keys.Position(d.Token))
-		c.delete(c.keys.Payload(d.ID))
+		c.deletePayload(d.ID, inline)
 	case queuefmt.Return:
 		d.Deliveries, d.Last = d.Deliveries-1, false
-		c.fail(d, c.now, nil)
+		c.fail(d, inline, c.now, nil)
 	default:
-		c.fail(d, c.now+r.Millis, reason)
+		c.fail(d, inline, c.now+r.Millis, reason)
 	}
 	return true
 }
@@ -265,7 +294,7 @@ func (c *call) removeDead(r queuefmt.Request) bool {
 	}
 	c.delete(c.keys.Dead(r.ID))
 	if r.Op == queuefmt.Retry {
-		c.schedule(queuefmt.Ready{ID: r.ID}, c.now)
+		c.schedule(queuefmt.Job{Ready: queuefmt.Ready{ID: r.ID}}, c.now)
 	} else {
 		c.delete(c.keys.Payload(r.ID))
 	}
@@ -273,41 +302,45 @@ func (c *call) removeDead(r queuefmt.Request) bool {
 }
 
 // fail ends a delivery whose timer has been deleted. The job is due again, unless it has no deliveries left.
-func (c *call) fail(t queuefmt.Timer, due int64, reason []byte) {
+func (c *call) fail(t queuefmt.Timer, inline []byte, due int64, reason []byte) {
 	c.delete(c.keys.Position(t.Token))
-	if t.Last {
-		c.put(c.keys.Dead(t.ID), queuefmt.Encode(queuefmt.Dead{Ready: t.Ready, Died: c.now}, reason))
-	} else {
-		c.schedule(t.Ready, due)
+	if !t.Last {
+		c.schedule(queuefmt.Job{Ready: t.Ready, Inline: inline}, due)
+		return
+	}
+
+	c.put(c.keys.Dead(t.ID), queuefmt.Encode(queuefmt.Dead{Ready: t.Ready, Died: c.now}, reason))
+	if len(inline) > 0 { // clients read the payload of a dead letter themselves
+		c.put(c.keys.Payload(t.ID), inline)
 	}
 }
 
 // schedule appends a job to the ready ones, or sets a timer if it is not due yet.
-func (c *call) schedule(job queuefmt.Ready, due int64) {
+func (c *call) schedule(job queuefmt.Job, due int64) {
 	if due > c.now {
-		c.setTimer(queuefmt.Timer{Ready: job, Due: due})
+		c.setTimer(queuefmt.Timer{Ready: job.Ready, Due: due}, job.Inline)
 		return
 	}
 	c.appended = append(c.appended, queuefmt.EncodeReady(job, due, c.now))
 	c.state.Tail++
 }
 
-func (c *call) own(d queuefmt.Timer) {
-	c.put(c.keys.Position(d.Token), queuefmt.Encode(d, nil))
-	c.setTimer(d)
+// own writes the two records of a delivery.
+func (c *call) own(d queuefmt.Timer, inline []byte) {
+	c.put(c.keys.Position(d.Token), queuefmt.Encode(d, inline))
+	c.setTimer(d, nil)
 }
 
-func (c *call) setTimer(t queuefmt.Timer) {
-	c.put(c.keys.Timer(t.Due, t.ID), queuefmt.Encode(t, nil))
+func (c *call) setTimer(t queuefmt.Timer, inline []byte) {
+	c.put(c.keys.Timer(t.Due, t.ID), queuefmt.Encode(t, inline))
 	c.state.NextDue = min(c.state.NextDue, t.Due)
 }
 
-func load[R queuefmt.Record](c *call, key []byte) (r R, found bool) {
-	value, found := c.get(key)
-	if found {
-		r, _, c.err = queuefmt.Decode[R](value)
+// deletePayload deletes the payload of a job, unless it is inline.
+func (c *call) deletePayload(id queuefmt.ID, inline []byte) {
+	if len(inline) == 0 {
+		c.delete(c.keys.Payload(id))
 	}
-	return r, found && c.err == nil
 }
 
 func (c *call) get(key []byte) (value []byte, found bool) {

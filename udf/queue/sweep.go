@@ -1,6 +1,7 @@
 package queuefunc
 
 import (
+	"bytes"
 	"cmp"
 
 	"github.com/locuskv/locus/internal/record/packed"
@@ -35,7 +36,7 @@ func (c *call) sweepInbox() (more bool) {
 	jobs := scan[queuefmt.Incoming](c, c.keys.Inbox(), c.keys.Inbox())
 	for _, job := range jobs {
 		c.delete(c.keys.Incoming(job.record.ID))
-		c.schedule(queuefmt.Ready{ID: job.record.ID}, job.written+job.record.Delay)
+		c.schedule(queuefmt.Job{Ready: queuefmt.Ready{ID: job.record.ID}, Inline: job.rest}, job.written+job.record.Delay)
 	}
 	return len(jobs) == sweepJobs
 }
@@ -54,9 +55,11 @@ func (c *call) sweepTimers() {
 		}
 		c.delete(c.keys.Timer(t.Due, t.ID))
 		if t.InFlight {
-			c.fail(t, t.Due, []byte("the visibility timeout expired"))
+			delivery, _ := c.get(c.keys.Position(t.Token))
+			_, inline, _ := queuefmt.DeliveryOf(t.ID, delivery)
+			c.fail(t, inline, t.Due, []byte("the visibility timeout expired"))
 		} else {
-			c.schedule(t.Ready, t.Due)
+			c.schedule(queuefmt.Job{Ready: t.Ready, Inline: found.rest}, t.Due)
 		}
 	}
 	if len(timers) < sweepJobs {
@@ -66,6 +69,7 @@ func (c *call) sweepTimers() {
 
 type scanned[R queuefmt.Record] struct {
 	record  R
+	rest    []byte // what follows the record
 	written int64
 }
 
@@ -81,7 +85,8 @@ func scan[R queuefmt.Record](c *call, prefix, start []byte) (found []scanned[R])
 		records := packed.NewReader(batch)
 		for damaged == nil && len(found) < sweepJobs && records.Next() {
 			s := scanned[R]{written: records.Timestamp().Millis()}
-			s.record, _, damaged = queuefmt.Decode[R](records.Value())
+			s.record, s.rest, damaged = queuefmt.Decode[R](records.Value())
+			s.rest = bytes.Clone(s.rest) // the batch is valid only during this call
 			found = append(found, s)
 		}
 		damaged = cmp.Or(damaged, records.Err())

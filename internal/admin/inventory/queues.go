@@ -154,7 +154,8 @@ func CountJobs(scan Scanner, keys queuefmt.Keys, now int64, budget *Budget) (_ J
 	})
 	if j.Ready = int(state.Tail - state.Head); j.Ready > 0 {
 		each(Scan{Prefix: keys.Position(state.Head)}, func(value []byte, written int64) error {
-			j.Oldest = queuefmt.ReadySince(value, written)
+			_, since, _ := queuefmt.DecodeReady(value) // the count does not depend on this record
+			j.Oldest = cmp.Or(since, written)
 			return nil
 		})
 	}

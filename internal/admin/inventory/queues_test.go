@@ -73,7 +73,7 @@ func TestCountJobsIsBounded(t *testing.T) {
 	keys := queuefmt.KeysOf("q")
 	read := 0
 	r[string(keys.State())] = queuefmt.Encode(queuefmt.State{Head: 7, Tail: 1_000_007}, nil)
-	r[string(keys.Position(7))] = queuefmt.EncodeReady(queuefmt.Ready{}, 400, 900)
+	r[string(keys.Position(7))] = queuefmt.EncodeReady(queuefmt.Job{}, 400, 900)
 	for i := range 300 {
 		r[string(keys.Timer(2000, idOf(i)))] = queuefmt.Encode(queuefmt.Timer{Due: 2000}, nil)
 	}

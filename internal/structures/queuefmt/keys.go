@@ -6,7 +6,7 @@
 //
 //	opened           Mark, or no value if an earlier release wrote it: the keyspace was found suitable for the queue
 //	state            State, followed by the queue's mode
-//	job/ID           the payload, which is written once
+//	job/ID           the payload, which is written once, unless it is inline
 //	in               a signal without a value, which wakes waiting workers
 //	in/ID            Incoming: enqueued by a transaction, and not yet seen by a claim
 //	list/POSITION    Ready: positions are consecutive, so a claim reads the first job without a scan. If the job was
@@ -17,7 +17,8 @@
 //	dead/ID          Dead
 //
 // Invariant: a job has its payload and exactly one record under in/, timer/ or dead/, or at a position of the
-// list. It also has one at a token if and only if it has a Timer with InFlight set.
+// list. It also has one at a token if and only if it has a Timer with InFlight set. An inline payload (inline.go)
+// follows the record at the token if there is one, and otherwise the job's only record. That of a dead letter is not inline.
 // All times are Unix milliseconds of the cluster's clock.
 package queuefmt
 
@@ -82,8 +83,8 @@ func QueueOf(key, value []byte) (name string, ok bool) {
 		s, more, err := Decode[State](value)
 		ok = err == nil && len(more) == 0 && s.Head <= s.Tail
 	case strings.HasPrefix(rest, "in/"):
-		job, more, err := Decode[Incoming](value)
-		ok = err == nil && len(more) == 0 && rest == "in/"+job.ID.String()
+		job, _, err := Decode[Incoming](value)
+		ok = err == nil && rest == "in/"+job.ID.String()
 	}
 	name = unescaper.Replace(escaped)
 	return name, ok && name != "" && escaper.Replace(name) == escaped
@@ -107,7 +108,11 @@ func (k Keys) Timers() []byte { return k.with("timer/") }
 // DeadLetters returns the prefix of the Dead records.
 func (k Keys) DeadLetters() []byte { return k.with("dead/") }
 
-// Payloads returns the prefix of the payloads.
+// JobPattern is a regular expression that matches exactly one of the keys of each job. Positions are below 2^52, and
+// tokens are not.
+const JobPattern = "/(in/|timer/|dead/|list/000)"
+
+// Payloads returns the prefix of the payloads that are not inline.
 func (k Keys) Payloads() []byte { return k.with("job/") }
 
 // Payload returns the key of a job's payload.

@@ -125,7 +125,7 @@ type Record interface {
 	State | Incoming | Ready | Timer | Dead | Request | Response
 }
 
-// format is the first byte of every record.
+// format is the first byte of every record, except for those with inlineFormat.
 const format = 1
 
 // Encode returns a record followed by rest.
@@ -139,7 +139,9 @@ func Encode[R Record](r R, rest []byte) []byte {
 }
 
 // Decode is the inverse of Encode. rest is a part of b.
-func Decode[R Record](b []byte) (r R, rest []byte, err error) {
+func Decode[R Record](b []byte) (r R, rest []byte, err error) { return decode[R](format, b) }
+
+func decode[R Record](format byte, b []byte) (r R, rest []byte, err error) {
 	if len(b) > 0 && b[0] == format {
 		if n, err := binary.Decode(b[1:], binary.BigEndian, &r); err == nil {
 			return r, b[1+n:], nil
@@ -148,25 +150,9 @@ func Decode[R Record](b []byte) (r R, rest []byte, err error) {
 	return r, nil, fmt.Errorf("%.32q is not a valid %T: it is missing, or was not written by this release's queue package", b, r)
 }
 
-// EncodeReady returns the record at the position of a job that has been ready since a time.
-func EncodeReady(job Ready, since, now int64) []byte {
-	if since >= now {
-		return Encode(job, nil)
-	}
-	return binary.BigEndian.AppendUint64(Encode(job, nil), uint64(since))
-}
-
-// ReadySince returns the time that was passed to EncodeReady, given the time at which the record was written.
-func ReadySince(record []byte, written int64) int64 {
-	if _, rest, _ := Decode[Ready](record); len(rest) == 8 {
-		return int64(binary.BigEndian.Uint64(rest))
-	}
-	return written
-}
-
 // DeliveryOf decodes the record at a position, and reports whether it is a delivery of the job. It is not if the record
-// is missing, or is the shorter one of a ready job.
-func DeliveryOf(id ID, record []byte) (Timer, bool) {
-	t, _, err := Decode[Timer](record)
-	return t, err == nil && t.ID == id
+// is missing, or is that of a ready job, which is shorter or has another format. inline is a part of the record.
+func DeliveryOf(id ID, record []byte) (t Timer, inline []byte, owns bool) {
+	t, inline, err := Decode[Timer](record)
+	return t, inline, err == nil && t.ID == id
 }

@@ -112,6 +112,9 @@ func EnqueueTx(tx txn.Tx, keyspace, name string, job Incoming, payload []byte) e
 
 // PutJob is EnqueueTx for a queue that is known to exist, and a payload that has passed Check. It reads nothing.
 func PutJob(tx txn.Tx, keyspace string, keys Keys, job Incoming, payload []byte) error {
+	if node, ok := fulltx.Find[Inliner](tx); ok && FitsInline(payload) && node.InlinesPayloads() {
+		return tx.Put(keyspace, keys.Incoming(job.ID), Encode(job, payload))
+	}
 	if err := tx.Put(keyspace, keys.Payload(job.ID), payload); err != nil {
 		return err
 	}
@@ -133,11 +136,15 @@ func AckTx(tx txn.Tx, keyspace, name, jobID string, token uint64) error {
 	if err != nil {
 		return err
 	}
-	d, owns := DeliveryOf(id, record)
+	d, inline, owns := DeliveryOf(id, record)
 	if !owns {
 		return ErrNotOwner
 	}
-	for _, key := range [][]byte{keys.Position(token), keys.Timer(d.Due, id), keys.Payload(id)} {
+	records := [][]byte{keys.Position(token), keys.Timer(d.Due, id)}
+	if len(inline) == 0 {
+		records = append(records, keys.Payload(id))
+	}
+	for _, key := range records {
 		if err := tx.Delete(keyspace, key); err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/admin/inventory"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/queue"
 )
 
@@ -75,7 +76,8 @@ func deleteCommand(env *cli.Env, verb, short string, act func(ctx context.Contex
 	describe := func(ctx context.Context, db *client.DB, args []string) (cli.Removal, error) {
 		ks := db.Keyspace(keyspace(env))
 		keys, err := inventory.QueueKeys(ctx, ks, args[0])
-		return cli.Removal{Action: "delete", Keyspace: ks.Name(), Span: ks.Prefix(keys.Payloads())}, err // one record for each job
+		jobs := fmt.Sprintf("key matches %q", queuefmt.JobPattern)
+		return cli.Removal{Action: "delete", Keyspace: ks.Name(), Span: ks.Prefix([]byte(keys)), Where: jobs}, err
 	}
 	c.RunE = env.Guard(c, describe, env.WithoutDeadline, func(args []string) (cli.Action, error) {
 		return func(ctx context.Context, db *client.DB) error { return act(ctx, db, keyspace(env), args[0]) }, nil
