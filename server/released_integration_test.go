@@ -14,14 +14,14 @@ import "testing"
 // has a quota, owners and a pattern, and format14 a partitioned table, a queue and the task of a procedure. format15
 // has a retention window, the position of a backup, and a restored keyspace with pending work. format16 has jobs that use
 // the types of a table, format17 a view and an index on an array, format18 an app, and format19 placement rules.
-// format20 has compressed tables, an audited keyspace and erasures.
+// format20 has compressed tables, an audited keyspace and erasures. format21 has bundles of outcomes, and inline payloads.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	testOpens(t,
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
 		"format12/killed", "format13/killed", "format14/killed", "format15/killed", "format14/dd860307", "format15/dd860307",
-		"format16/killed", "format17/killed", "format18/killed", "format19/killed", "format20/killed",
+		"format16/killed", "format17/killed", "format18/killed", "format19/killed", "format20/killed", "format21/killed",
 		"format16/fd907e0f", "format17/fd907e0f", "format18/fd907e0f", "format19/fd907e0f", "format20/fd907e0f",
 	)
 }

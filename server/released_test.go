@@ -64,6 +64,9 @@ func testOpens(t *testing.T, directories ...string) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
+				if strings.HasPrefix(how, "format21") {
+					requireFormat21(ctx, t, db)
+				}
 				if strings.HasPrefix(how, "format20") {
 					k, err := db.Keyspace("people").Info(ctx)
 					require.NoError(t, err)
@@ -151,6 +154,22 @@ func testOpens(t *testing.T, directories ...string) {
 			})
 		})
 	}
+}
+
+// requireFormat21 checks the jobs with inline payloads in the directory of cluster version 21. One is ready, one delayed,
+// and one in flight.
+func requireFormat21(ctx context.Context, t *testing.T, db *client.DB) {
+	q, err := queue.Open(ctx, db, "queues", "mail", queue.Options{VisibilityTimeout: time.Hour})
+	require.NoError(t, err)
+	defer q.Close()
+
+	var payloads []string
+	for range 3 {
+		job, err := q.Claim(ctx)
+		require.NoError(t, err)
+		payloads = append(payloads, string(job.Payload))
+	}
+	require.ElementsMatch(t, []string{"claimed", "delayed", "ready"}, payloads)
 }
 
 // requireFormat16 checks that the query and the window in the directory of cluster version 16 still compare times by value.

@@ -23,7 +23,8 @@
 # make.sh BINARY ../format18 has instead an app with two sales. make.sh BINARY ../format19 has instead a table that is
 # strictly bound to a region, and rules for the system range. make.sh BINARY ../format20 has instead compressed tables, an
 # audited keyspace, a completed erasure and a running one. format16/fd907e0f to format20/fd907e0f are the killed directories
-# of these five runs with the binary of that release, so all are at version 20.
+# of these five runs with the binary of that release, so all are at version 20. make.sh BINARY ../format21 has instead
+# bundles of outcomes, and a queue whose jobs have inline payloads.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -210,6 +211,19 @@ for how in stopped killed; do
 		run keyspace create people --audit
 		run erase --every 365d
 		run erase --timeout 10 || true
+	fi
+	if [[ ${2:-} == *format21 ]]; then
+		run queue create mail
+		run queue enqueue mail claimed
+		run queue claim mail --visibility-timeout 20s
+		run queue enqueue mail delayed --delay 1s
+		run queue enqueue mail ready
+		run keyspace create calls
+		until=$(($(date +%s) + 300))000
+		for i in {1..200}; do
+			printf 'next\nurl = "%s"\ndata = 1\n' '127.0.0.1:37400/v1/call/counter?keyspace=calls&key=n'
+			printf 'header = "Idempotency-Key: locus-until-%s-%s"\n' $until $i
+		done | tail -n +2 | curl -fsS --parallel --parallel-immediate --config - >/dev/null
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
