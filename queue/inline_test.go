@@ -63,3 +63,17 @@ func TestPayloadsFollowTheirJobs(t *testing.T) {
 		})
 	}
 }
+
+// Tokens are random, so a delivery may overwrite the record of another one. That job must return after its timeout.
+func TestAPayloadOutlivesItsToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := open(t, Options{VisibilityTimeout: time.Second})
+		enqueue(t, q, "small")
+		_, err := q.KS().Put(t.Context(), q.Keys().Position(claim(t, q).Token), queuefmt.Delivery{}.Encode())
+		require.NoError(t, err)
+
+		job, err := q.Poll(t.Context(), time.Minute)
+		require.NoError(t, err)
+		require.Equal(t, "small", string(job.Payload))
+	})
+}

@@ -123,7 +123,8 @@ func (b *batch) delta(id session.ID) *session.Delta {
 // resultOf encodes the part of a response that a session keeps for retries.
 func resultOf(resp *locuspb.Response) []byte {
 	if call := resp.GetCall(); call != nil {
-		return storefmt.MustMarshal(call)
+		encoded, _ := call.MarshalVT() // it never fails, and needs no reflection
+		return encoded
 	}
 	if t := resp.GetTask(); t != nil {
 		return storefmt.MustMarshal(t)

@@ -23,7 +23,7 @@ func (c *call) purge() (more bool) {
 
 	for !c.empty() && jobs < sweepJobs {
 		job, _ := c.pop()
-		c.deletePayload(job.ID, job.Inline)
+		c.delete(c.keys.Payload(job.ID))
 		jobs++
 	}
 	for _, job := range scan[queuefmt.Incoming](c, c.keys.Inbox(), c.keys.Inbox()) {

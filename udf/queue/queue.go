@@ -65,6 +65,7 @@ type call struct {
 	inlines bool
 	// appended has the records of the last positions of the list, which are written only if the call does not claim them.
 	appended [][]byte
+	token    uint64 // of the last delivery that this call has begun
 	err      error
 }
 
@@ -234,7 +235,7 @@ func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
 
 	job.Deliveries++
 	d := queuefmt.Timer{
-		Ready: job.Ready, Due: c.now + r.Millis, InFlight: true, Last: job.Deliveries >= r.MaxDeliveries, Token: newToken(),
+		Ready: job.Ready, Due: c.now + r.Millis, InFlight: true, Last: job.Deliveries >= r.MaxDeliveries, Token: c.newToken(),
 	}
 	c.own(d, job.Inline)
 	return queuefmt.Response{Found: true, Ready: job.Ready, Token: d.Token}, payload
@@ -260,29 +261,45 @@ func (c *call) pop() (job queuefmt.Job, found bool) {
 
 // newToken returns the token of a delivery. It is random, because a restore or a recovery takes back any counter, and
 // the job's next delivery would then have the token of one that a worker still holds. Tokens lie above all positions,
-// and JSON numbers represent them exactly.
-func newToken() uint64 { return 1<<52 | rand.Uint64N(1<<52) }
+// and JSON numbers represent them exactly. Those of one call are consecutive, because the engine writes neighbors faster.
+func (c *call) newToken() uint64 {
+	if c.token == 0 {
+		c.token = 1<<52 | rand.Uint64N(1<<52-queuefmt.MaxBatch)
+	}
+	c.token++
+	return c.token
+}
 
 // settle extends or ends a delivery, and reports whether it owned the job.
 func (c *call) settle(r queuefmt.Request, reason []byte) bool {
 	record, _ := c.get(c.keys.Position(r.Token))
-	d, inline, owns := queuefmt.DeliveryOf(r.ID, record)
+	d, owns := queuefmt.DeliveryOf(r.ID, record)
 	if !owns {
 		return false
 	}
-	c.delete(c.keys.Timer(d.Due, d.ID))
+
+	timer := c.keys.Timer(d.Due, d.ID)
+	var inline []byte
+	if d.Inline && r.Op != queuefmt.Ack { // the payload moves on with the job
+		record, _ = c.get(timer)
+		_, inline, _ = queuefmt.Decode[queuefmt.Timer](record) // a timer that was deleted by hand takes the job with it
+	}
+	c.delete(timer)
+
 	switch r.Op {
 	case queuefmt.Extend:
 		d.Due = c.now + r.Millis
-		c.own(d, inline)
+		c.own(d.Timer, inline)
 	case queuefmt.Ack:
 		c.delete(c.keys.Position(d.Token))
-		c.deletePayload(d.ID, inline)
+		if !d.Inline {
+			c.delete(c.keys.Payload(d.ID))
+		}
 	case queuefmt.Return:
 		d.Deliveries, d.Last = d.Deliveries-1, false
-		c.fail(d, inline, c.now, nil)
+		c.fail(d.Timer, inline, c.now, nil)
 	default:
-		c.fail(d, inline, c.now+r.Millis, reason)
+		c.fail(d.Timer, inline, c.now+r.Millis, reason)
 	}
 	return true
 }
@@ -327,20 +344,13 @@ func (c *call) schedule(job queuefmt.Job, due int64) {
 
 // own writes the two records of a delivery.
 func (c *call) own(d queuefmt.Timer, inline []byte) {
-	c.put(c.keys.Position(d.Token), queuefmt.Encode(d, inline))
-	c.setTimer(d, nil)
+	c.put(c.keys.Position(d.Token), queuefmt.Delivery{Timer: d, Inline: len(inline) > 0}.Encode())
+	c.setTimer(d, inline)
 }
 
 func (c *call) setTimer(t queuefmt.Timer, inline []byte) {
 	c.put(c.keys.Timer(t.Due, t.ID), queuefmt.Encode(t, inline))
 	c.state.NextDue = min(c.state.NextDue, t.Due)
-}
-
-// deletePayload deletes the payload of a job, unless it is inline.
-func (c *call) deletePayload(id queuefmt.ID, inline []byte) {
-	if len(inline) == 0 {
-		c.delete(c.keys.Payload(id))
-	}
 }
 
 func (c *call) get(key []byte) (value []byte, found bool) {

@@ -55,9 +55,7 @@ func (c *call) sweepTimers() {
 		}
 		c.delete(c.keys.Timer(t.Due, t.ID))
 		if t.InFlight {
-			delivery, _ := c.get(c.keys.Position(t.Token))
-			_, inline, _ := queuefmt.DeliveryOf(t.ID, delivery)
-			c.fail(t, inline, t.Due, []byte("the visibility timeout expired"))
+			c.fail(t, found.rest, t.Due, []byte("the visibility timeout expired"))
 		} else {
 			c.schedule(queuefmt.Job{Ready: t.Ready, Inline: found.rest}, t.Due)
 		}

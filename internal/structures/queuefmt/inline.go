@@ -78,9 +78,6 @@ func HasInlinePayload(key, value []byte) bool {
 		t, inline, _ := Decode[Timer](value)
 		return len(inline) > 0 && string(key) == string(keys.Timer(t.Due, t.ID))
 	case "list":
-		if t, inline, err := Decode[Timer](value); err == nil {
-			return len(inline) > 0 && string(key) == string(keys.Position(t.Token))
-		}
 		job, _, _ := DecodeReady(value)
 		return len(job.Inline) > 0 && value[0] == inlineFormat && len(key) == len(keys.Position(0))
 	}

@@ -21,7 +21,7 @@ func TestReadyRecords(t *testing.T) {
 		require.Equal(t, []any{ready, c.inline, c.want}, []any{job.Ready, string(job.Inline), since})
 
 		// Clients and guests of all releases make this test before they acknowledge a job.
-		_, _, owns := DeliveryOf(ready.ID, record)
+		_, owns := DeliveryOf(ready.ID, record)
 		require.False(t, owns)
 	}
 }
@@ -32,10 +32,9 @@ func TestHasInlinePayload(t *testing.T) {
 	for _, keys := range []Keys{KeysOf("a/b"), KeysInApp("mail")} {
 		for _, inline := range [][]byte{nil, []byte("x"), bytes.Repeat([]byte("x"), maxInlineLen)} {
 			for key, value := range map[string][]byte{
-				string(keys.Incoming(id)):          Encode(Incoming{ID: id}, inline),
-				string(keys.Timer(timer.Due, id)):  Encode(timer, inline),
-				string(keys.Position(timer.Token)): Encode(timer, inline),
-				string(keys.Position(7)):           EncodeReady(Job{timer.Ready, inline}, 1, 2),
+				string(keys.Incoming(id)):         Encode(Incoming{ID: id}, inline),
+				string(keys.Timer(timer.Due, id)): Encode(timer, inline),
+				string(keys.Position(7)):          EncodeReady(Job{timer.Ready, inline}, 1, 2),
 			} {
 				require.Equal(t, inline != nil, HasInlinePayload([]byte(key), value), "%q", key)
 				require.False(t, HasInlinePayload([]byte(key+"x"), value))

@@ -151,8 +151,23 @@ func decode[R Record](format byte, b []byte) (r R, rest []byte, err error) {
 }
 
 // DeliveryOf decodes the record at a position, and reports whether it is a delivery of the job. It is not if the record
-// is missing, or is that of a ready job, which is shorter or has another format. inline is a part of the record.
-func DeliveryOf(id ID, record []byte) (t Timer, inline []byte, owns bool) {
-	t, inline, err := Decode[Timer](record)
-	return t, inline, err == nil && t.ID == id
+// is missing, or is that of a ready job, which is shorter or has another format.
+func DeliveryOf(id ID, record []byte) (Delivery, bool) {
+	t, mark, err := Decode[Timer](record)
+	return Delivery{t, len(mark) > 0}, err == nil && t.ID == id
+}
+
+// Delivery is a copy of the Timer of a job in flight.
+type Delivery struct {
+	Timer
+	// Inline says that the job's payload is inline. It is stored as one more byte.
+	Inline bool
+}
+
+// Encode returns the record at the delivery's token.
+func (d Delivery) Encode() []byte {
+	if d.Inline {
+		return Encode(d.Timer, []byte{1})
+	}
+	return Encode(d.Timer, nil)
 }

@@ -136,12 +136,12 @@ func AckTx(tx txn.Tx, keyspace, name, jobID string, token uint64) error {
 	if err != nil {
 		return err
 	}
-	d, inline, owns := DeliveryOf(id, record)
+	d, owns := DeliveryOf(id, record)
 	if !owns {
 		return ErrNotOwner
 	}
 	records := [][]byte{keys.Position(token), keys.Timer(d.Due, id)}
-	if len(inline) == 0 {
+	if !d.Inline {
 		records = append(records, keys.Payload(id))
 	}
 	for _, key := range records {
