@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
@@ -33,6 +34,9 @@ func Function() udf.Function { return Gated(nil) }
 // Gated is Function for a node. Unless gate is nil, it refuses the operations that the cluster's version lacks, and puts
 // the payloads of new jobs inline as soon as that version allows it.
 func Gated(gate *version.Gate) udf.Function {
+	deliveries := new(atomic.Uint64)
+	deliveries.Store(rand.Uint64())
+
 	f := udf.ReadWriteOf(queuefmt.Function, func(_ context.Context, tx udf.StoreTx, info udf.Info, arg []byte) ([]byte, error) {
 		r, data, err := queuefmt.Decode[queuefmt.Request](arg)
 		if err != nil || r.Millis < 0 || r.Millis > maxMillis {
@@ -41,7 +45,7 @@ func Gated(gate *version.Gate) udf.Function {
 		if r.Op >= queuefmt.Post && gate != nil && gate.Version() < version.Apps {
 			return nil, gate.Refuse(version.Apps)
 		}
-		c := call{tx: tx, keys: queuefmt.Keys(info.Key), now: info.Timestamp.Time().UnixMilli()}
+		c := call{tx: tx, keys: queuefmt.Keys(info.Key), now: info.Timestamp.Time().UnixMilli(), deliveries: deliveries}
 		c.inlines = gate != nil && gate.Version() >= version.InlinePayloads
 		result := queuefmt.Encode(c.run(r, data))
 		return result, c.err
@@ -61,11 +65,11 @@ type call struct {
 	keys          queuefmt.Keys
 	now           int64
 	state, stored state
+	deliveries    *atomic.Uint64 // shared by all calls on the node
 	// inlines says whether new jobs may have inline payloads. Existing jobs keep theirs in any case (rule R1).
 	inlines bool
 	// appended has the records of the last positions of the list, which are written only if the call does not claim them.
 	appended [][]byte
-	token    uint64 // of the last delivery that this call has begun
 	err      error
 }
 
@@ -259,16 +263,11 @@ func (c *call) pop() (job queuefmt.Job, found bool) {
 	return job, found && c.err == nil
 }
 
-// newToken returns the token of a delivery. It is random, because a restore or a recovery takes back any counter, and
-// the job's next delivery would then have the token of one that a worker still holds. Tokens lie above all positions,
-// and JSON numbers represent them exactly. Those of one call are consecutive, because the engine writes neighbors faster.
-func (c *call) newToken() uint64 {
-	if c.token == 0 {
-		c.token = 1<<52 | rand.Uint64N(1<<52-queuefmt.MaxBatch)
-	}
-	c.token++
-	return c.token
-}
+// newToken returns the token of a delivery. A stored counter would not do, because a restore or a recovery takes it back,
+// and the job's next delivery would then have the token of one that a worker still holds. So each node counts in memory,
+// from a random number. Random tokens would scatter the records of deliveries, which the engine writes and skips faster
+// if they are neighbors. Tokens lie above all positions, and JSON numbers represent them exactly.
+func (c *call) newToken() uint64 { return 1<<52 | c.deliveries.Add(1)%(1<<52) }
 
 // settle extends or ends a delivery, and reports whether it owned the job.
 func (c *call) settle(r queuefmt.Request, reason []byte) bool {

@@ -12,7 +12,7 @@
 //	list/POSITION    Ready: positions are consecutive, so a claim reads the first job without a scan. If the job was
 //	                 ready before it got its position, that time follows.
 //	list/TOKEN       a Delivery. A token is a number outside [State.Head, State.Tail]:
-//	                 a random one from 2^52 on, or, if an earlier release made the claim, the job's last position.
+//	                 one from 2^52 on, or, if an earlier release made the claim, the job's last position.
 //	timer/TIME/ID    Timer: the end of a delay or of a visibility timeout
 //	dead/ID          Dead
 //

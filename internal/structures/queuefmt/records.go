@@ -1,10 +1,6 @@
 package queuefmt
 
-import (
-	"encoding/binary"
-	"fmt"
-	"math"
-)
+import "math"
 
 // Function is the name of the built-in function. Its argument is a Request, and its result a Response.
 const Function = "locus.queue"
@@ -118,36 +114,6 @@ type Response struct {
 	// After a claim that found a job, it is the length of the further responses, which follow the payload. In each of
 	// those, it is the length of its own payload.
 	Wait int64
-}
-
-// Record is a stored record or a message.
-type Record interface {
-	State | Incoming | Ready | Timer | Dead | Request | Response
-}
-
-// format is the first byte of every record, except for those with inlineFormat.
-const format = 1
-
-// Encode returns a record followed by rest.
-func Encode[R Record](r R, rest []byte) []byte {
-	b := append(make([]byte, 0, 64+len(rest)), format)
-	b, err := binary.Append(b, binary.BigEndian, r)
-	if err != nil {
-		panic(err) // every Record has a fixed size
-	}
-	return append(b, rest...)
-}
-
-// Decode is the inverse of Encode. rest is a part of b.
-func Decode[R Record](b []byte) (r R, rest []byte, err error) { return decode[R](format, b) }
-
-func decode[R Record](format byte, b []byte) (r R, rest []byte, err error) {
-	if len(b) > 0 && b[0] == format {
-		if n, err := binary.Decode(b[1:], binary.BigEndian, &r); err == nil {
-			return r, b[1+n:], nil
-		}
-	}
-	return r, nil, fmt.Errorf("%.32q is not a valid %T: it is missing, or was not written by this release's queue package", b, r)
 }
 
 // DeliveryOf decodes the record at a position, and reports whether it is a delivery of the job. It is not if the record
