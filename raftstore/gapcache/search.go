@@ -107,9 +107,15 @@ func (c *Cache) Begin() (*Search, bool) {
 	h := c.mu.hints[0]
 	c.mu.hints = c.mu.hints[1:]
 	s := &Search{Span: keys.Span{Start: h.key, End: []byte{c.o.Data + 1}}, Visits: partRecords}
-	g := c.before(h.key)
-	for ; g != nil && g.Span.Contains(s.Span.Start); g = c.holder(s.Span.Start) {
-		s.Span.Start = g.Span.End // skip what is known; the gap may have grown at its end
+	if g := c.holder(h.key); g != nil {
+		// Skip what is known, which may have thousands of parts. The gap may have grown at its end.
+		ordered.AsSet(c.mu.gaps).Ascend(g, func(part *gap) bool {
+			adjacent := part.Span.Contains(s.Span.Start)
+			if adjacent {
+				s.Span.Start = part.Span.End
+			}
+			return adjacent
+		})
 	}
 	if next := c.behind(s.Span.Start); next != nil {
 		s.Span.End, s.bounded = next.Span.Start, true

@@ -71,9 +71,10 @@ func Records(o *Overlay) btree.MapIter[string, Record] { return ordered.AsMap(&o
 // Drop removes the writes of the entry with this base, except where a later entry has overwritten them.
 func (o *Overlay) Drop(e *entry.Batch, base uint64) {
 	for i := range e.Data {
+		// Few writes are overwritten, so one search and an occasional repair cost less than two searches.
 		k := string(e.Data[i].Key)
-		if w, ok := ordered.AsMap(&o.writes).Get(k); ok && w.base == base {
-			ordered.AsMap(&o.writes).Delete(k)
+		if w, ok := ordered.AsMap(&o.writes).Delete(k); ok && w.base != base {
+			ordered.AsMap(&o.writes).Set(k, w)
 		}
 	}
 	for i := range e.Records {

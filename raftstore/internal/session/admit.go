@@ -99,7 +99,7 @@ func (t *Table) admit(id ID, p *locuspb.Session, pending *Pending, own bool) err
 			return t.refusal(what, t.first(), first)
 		}
 		limit, used = limit/2, t.long.size()+pending.bytes
-		what = fmt.Sprintf("half of the session table for commands with over %s left", longCommand)
+		what = longHalf
 		if used > limit {
 			return t.refusal("the "+what, t.long.top(), first)
 		}
@@ -118,6 +118,9 @@ func (t *Table) admit(id ID, p *locuspb.Session, pending *Pending, own bool) err
 	}
 	return nil
 }
+
+// longHalf names the part of the table for long commands in errors.
+var longHalf = fmt.Sprintf("half of the session table for commands with over %s left", longCommand)
 
 // share returns how many bytes one client may use of limit bytes, of which used are taken. It is a fifth if none are, and
 // nothing once three quarters are taken. So clients that are killed with thousands of writes in flight, one after another,
