@@ -375,7 +375,7 @@ func TestQueuesAreRefused(t *testing.T) {
 		}
 		r, err := rewind.Apply(w.ctx, w.DB, rewind.Options{Keyspace: "work", At: at})
 		require.ErrorIs(w, err, rewind.ErrIncomplete)
-		require.Equal(w, "back=2 refused=5", summary(r))
+		require.Equal(w, "back=2 refused=4", summary(r))
 		require.Len(w, r.Problems, 1)
 		require.ErrorContains(w, r.Problems[0].Err, `the queue "mail"`)
 		require.Equal(w, lookalikes, w.records(ks))

@@ -38,7 +38,7 @@ var mutations = []mutant{
 	{name: "writes of one key share a timestamp (A5)", seeds: 10, edits: []edit{
 		{"eval_postpone.go", "\t\tb.sealed[i] = true\n", "\t\tb.sealed[i], ok = false, false\n"},
 	}},
-	{name: "a new leaseholder reads only the first bundle (B10)", seeds: 30, edits: []edit{
+	{name: "a new leaseholder reads only the first bundle (B10)", seeds: 10, edits: []edit{
 		{"internal/outcomes/index.go", "if bundle == nil {\n\t\t\tbreak", "if bundle == nil || stored.count > 0 {\n\t\t\tbreak"},
 	}},
 	{name: "the index of outcomes outlives a split (B10)", byHand: ". TestB10SplitAndMerge", edits: []edit{

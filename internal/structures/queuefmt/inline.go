@@ -3,6 +3,9 @@ package queuefmt
 import (
 	"encoding/binary"
 	"strings"
+
+	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/txn"
 )
 
 // From cluster version 21, a small payload can be inline: it follows the job's record, and moves with it from one state
@@ -27,6 +30,12 @@ const inlineFormat = 2
 type Inliner interface {
 	// InlinesPayloads reports whether all nodes of the cluster know inline payloads.
 	InlinesPayloads() bool
+}
+
+// InlinesPayloads reports whether a transaction is an Inliner that allows inline payloads, or wraps one.
+func InlinesPayloads(tx txn.Tx) bool {
+	node, ok := fulltx.Find[Inliner](tx)
+	return ok && node.InlinesPayloads()
 }
 
 // FitsInline reports whether a payload has a size with which it may be inline.

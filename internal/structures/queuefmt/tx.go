@@ -112,7 +112,7 @@ func EnqueueTx(tx txn.Tx, keyspace, name string, job Incoming, payload []byte) e
 
 // PutJob is EnqueueTx for a queue that is known to exist, and a payload that has passed Check. It reads nothing.
 func PutJob(tx txn.Tx, keyspace string, keys Keys, job Incoming, payload []byte) error {
-	if node, ok := fulltx.Find[Inliner](tx); ok && FitsInline(payload) && node.InlinesPayloads() {
+	if FitsInline(payload) && InlinesPayloads(tx) {
 		return tx.Put(keyspace, keys.Incoming(job.ID), Encode(job, payload))
 	}
 	if err := tx.Put(keyspace, keys.Payload(job.ID), payload); err != nil {

@@ -188,3 +188,20 @@ func TestQueueNeedsOnlyGrantsOnItsPrefix(t *testing.T) {
 		}
 	}, locustest.Permissions())
 }
+
+// A job costs one key, whether a function at the queue's home writes it, or a message from a partition.
+func TestSmallJobsOfAnAppHaveOneKey(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		deploy(t, c.DB, "shop", queueApp)
+		q := queueOpen(t, c.DB, "shop", "mail")
+		for _, function := range []string{"shop:do", "shop:buy"} {
+			_, err := call(t, c.DB, function, runtimeOps(runtimeEnqueue))
+			require.NoError(t, err)
+		}
+		time.Sleep(3 * time.Second) // for the message
+
+		records := strings.Join(queueRecords(t, c.DB, q), " ")
+		require.Regexp(t, `^in in/\w+ list/\w+ opened state$`, records)
+		require.Equal(t, []string{"hello", "hello"}, queueDrain(t, q))
+	})
+}
