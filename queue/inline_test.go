@@ -64,8 +64,8 @@ func TestPayloadsFollowTheirJobs(t *testing.T) {
 	}
 }
 
-// Two nodes may choose the same token, so a delivery may overwrite the record of another one. That job must return after
-// its timeout.
+// Two nodes may choose the same token, so a delivery may overwrite the record of another one. That job must return
+// after its timeout.
 func TestAPayloadOutlivesItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := open(t, Options{VisibilityTimeout: time.Second})

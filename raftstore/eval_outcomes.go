@@ -19,8 +19,8 @@ import (
 
 // Rule B8: The outcome of an idempotency key commits with its command.
 // It is in a key record at the command's first key, so it follows that key through splits, merges and snapshots. The
-// record is its own, or a bundle (rule B10). The sequencer looks for it in the overlay and the engine, before it looks at
-// the session. A command that finds it does nothing, and its response waits for the delivery of the first command's
+// record is its own, or a bundle (rule B10). The sequencer looks for it in the overlay and the engine, before it looks
+// at the session. A command that finds it does nothing, and its response waits for the delivery of the first command's
 // writes (rule T9). Refusals that depend on the data are outcomes too, and so are results without writes.
 //
 // Without it: a response is lost, the caller sends the request to another node, and a counter rises by two. Or the retry

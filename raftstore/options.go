@@ -137,8 +137,9 @@ type Options struct {
 	// MaxSessionBytes bounds a range's session table. When the table is full, new commands are refused; results are
 	// never evicted (rule B3). Default 2 MiB.
 	MaxSessionBytes int
-	// OutcomeIndexBytes bounds the memory with which the store's leaseholders find bundled outcomes (rule B10). Above it,
-	// each outcome gets a key record of its own, which costs more CPU time. Default 64 MiB, for three million outcomes.
+	// OutcomeIndexBytes bounds the memory with which the store's leaseholders find bundled outcomes (rule B10). Above
+	// it, each outcome gets a key record of its own, which costs more CPU time. Default 64 MiB, for three million
+	// outcomes.
 	OutcomeIndexBytes int64
 	// MaxHeldBytes bounds a range's tasks and messages. Above it, clients can't create any; calls that the range runs by
 	// itself can, up to three times as much of each (rules Q4 and Q8). Default 1 GiB, above the size at which a range splits.

@@ -42,7 +42,8 @@ func TestInlinePayloadsWaitForTheirVersion(t *testing.T) {
 		require.NoError(t, err)
 		defer q.Close()
 
-		// enqueue adds a job by the built-in function and one by a procedure, and returns the number of keys for payloads.
+		// enqueue adds a job by the built-in function and one by a procedure, and returns the number of keys for
+		// payloads.
 		enqueue := func(text string) (n int) {
 			_, err := q.Enqueue(ctx, []byte(text))
 			require.NoError(t, err)

@@ -14,7 +14,8 @@ import "testing"
 // has a quota, owners and a pattern, and format14 a partitioned table, a queue and the task of a procedure. format15
 // has a retention window, the position of a backup, and a restored keyspace with pending work. format16 has jobs that use
 // the types of a table, format17 a view and an index on an array, format18 an app, and format19 placement rules.
-// format20 has compressed tables, an audited keyspace and erasures. format21 has bundles of outcomes, and inline payloads.
+// format20 has compressed tables, an audited keyspace and erasures. format21 has bundles of outcomes, and inline
+// payloads.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	testOpens(t,

@@ -156,8 +156,8 @@ func testOpens(t *testing.T, directories ...string) {
 	}
 }
 
-// requireFormat21 checks the jobs with inline payloads in the directory of cluster version 21. One is ready, one delayed,
-// and one in flight.
+// requireFormat21 checks the jobs with inline payloads in the directory of cluster version 21. One is ready, one
+// delayed, and one in flight.
 func requireFormat21(ctx context.Context, t *testing.T, db *client.DB) {
 	q, err := queue.Open(ctx, db, "queues", "mail", queue.Options{VisibilityTimeout: time.Hour})
 	require.NoError(t, err)

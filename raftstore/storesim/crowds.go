@@ -14,8 +14,8 @@ import (
 )
 
 // crowd is a visitor that stands for many HTTP clients of one key. It sends several increments at once, each under an
-// idempotency key with a deadline, so that their outcomes share bundles. It repeats them under new session numbers, also
-// after their deadlines. Each must take effect once, and always return the same sum (rules B9 and B10).
+// idempotency key with a deadline, so that their outcomes share bundles. It repeats them under new session numbers,
+// also after their deadlines. Each must take effect once, and always return the same sum (rules B9 and B10).
 type crowd struct {
 	*visitor
 	// until is the earliest of the deadlines, which lie within a few seconds. rounds is the number of rounds left.

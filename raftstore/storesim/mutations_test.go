@@ -39,7 +39,7 @@ var mutations = []mutant{
 		{"eval_postpone.go", "\t\tb.sealed[i] = true\n", "\t\tb.sealed[i], ok = false, false\n"},
 	}},
 	{name: "a new leaseholder reads only the first bundle (B10)", seeds: 10, edits: []edit{
-		{"internal/outcomes/index.go", "if bundle == nil {\n\t\t\tbreak", "if bundle == nil || stored.count > 0 {\n\t\t\tbreak"},
+		{"internal/outcomes/index.go", " == nil {\n\t\t\tbreak", " == nil || stored.count > 0 {\n\t\t\tbreak"},
 	}},
 	{name: "the index of outcomes outlives a split (B10)", byHand: ". TestB10SplitAndMerge", edits: []edit{
 		{"eval_sequencer.go", "\t\tq.outcomes.Clear() //", "\t\t//"},

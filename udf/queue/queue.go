@@ -31,8 +31,8 @@ const maxMillis = 1 << 44
 // Invariant: it accesses only keys that begin with the key of the call. Its callers need no grant on the rest of the group.
 func Function() udf.Function { return Gated(nil) }
 
-// Gated is Function for a node. Unless gate is nil, it refuses the operations that the cluster's version lacks, and puts
-// the payloads of new jobs inline as soon as that version allows it.
+// Gated is Function for a node. Unless gate is nil, it refuses the operations that the cluster's version lacks, and
+// puts the payloads of new jobs inline as soon as that version allows it.
 func Gated(gate *version.Gate) udf.Function {
 	deliveries := new(atomic.Uint64)
 	deliveries.Store(rand.Uint64())
@@ -239,7 +239,8 @@ func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
 
 	job.Deliveries++
 	d := queuefmt.Timer{
-		Ready: job.Ready, Due: c.now + r.Millis, InFlight: true, Last: job.Deliveries >= r.MaxDeliveries, Token: c.newToken(),
+		Ready: job.Ready, Due: c.now + r.Millis, Token: c.newToken(),
+		InFlight: true, Last: job.Deliveries >= r.MaxDeliveries,
 	}
 	c.own(d, job.Inline)
 	return queuefmt.Response{Found: true, Ready: job.Ready, Token: d.Token}, payload
@@ -263,10 +264,10 @@ func (c *call) pop() (job queuefmt.Job, found bool) {
 	return job, found && c.err == nil
 }
 
-// newToken returns the token of a delivery. A stored counter would not do, because a restore or a recovery takes it back,
-// and the job's next delivery would then have the token of one that a worker still holds. So each node counts in memory,
-// from a random number. Random tokens would scatter the records of deliveries, which the engine writes and skips faster
-// if they are neighbors. Tokens lie above all positions, and JSON numbers represent them exactly.
+// newToken returns the token of a delivery. A stored counter would not do, because a restore or a recovery takes it
+// back, and the job's next delivery would then have the token of one that a worker still holds. So each node counts in
+// memory, from a random number. Random tokens would scatter the records of deliveries, which the engine writes and
+// skips faster if they are neighbors. Tokens lie above all positions, and JSON numbers represent them exactly.
 func (c *call) newToken() uint64 { return 1<<52 | c.deliveries.Add(1)%(1<<52) }
 
 // settle extends or ends a delivery, and reports whether it owned the job.

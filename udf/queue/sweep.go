@@ -36,7 +36,8 @@ func (c *call) sweepInbox() (more bool) {
 	jobs := scan[queuefmt.Incoming](c, c.keys.Inbox(), c.keys.Inbox())
 	for _, job := range jobs {
 		c.delete(c.keys.Incoming(job.record.ID))
-		c.schedule(queuefmt.Job{Ready: queuefmt.Ready{ID: job.record.ID}, Inline: job.rest}, job.written+job.record.Delay)
+		ready := queuefmt.Job{Ready: queuefmt.Ready{ID: job.record.ID}, Inline: job.rest}
+		c.schedule(ready, job.written+job.record.Delay)
 	}
 	return len(jobs) == sweepJobs
 }

@@ -32,7 +32,8 @@ func decode[R Record](format byte, b []byte) (r R, rest []byte, err error) {
 		}
 	}
 	var none R
-	return none, nil, fmt.Errorf("%.32q is not a valid %T: it is missing, or was not written by this release's queue package", b, none)
+	return none, nil, fmt.Errorf(
+		"%.32q is not a valid %T: it is missing, or was not written by this release's queue package", b, none)
 }
 
 // codec appends the fields of a record to b, or takes them from it, as package binary would in big-endian order. That

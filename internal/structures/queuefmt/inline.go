@@ -15,8 +15,8 @@ import (
 // must still work with them, which decides where a payload can be:
 //
 //   - They ignore what follows an Incoming or a Timer, so they count jobs and acknowledge deliveries as before.
-//   - They read job/ID for a dead letter, and for a Take that has returned no payload. So a job that dies gets that key,
-//     and an empty payload is never inline.
+//   - They read job/ID for a dead letter, and for a Take that has returned no payload. So a job that dies gets that
+//     key, and an empty payload is never inline.
 //   - They take any long record at a position for a delivery. So a Ready with a payload has a format that they refuse.
 
 // maxInlineLen bounds an inline payload, which is written again each time that its job moves. It is far below the size

@@ -13,7 +13,8 @@ func TestReadyRecords(t *testing.T) {
 		inline      string
 		since, want int64
 	}{
-		{"", 900, 0}, {"", 400, 400}, {"x", 900, 900}, {"12345678", 400, 400}, {string(make([]byte, maxInlineLen)), 400, 400},
+		{"", 900, 0}, {"", 400, 400}, {"x", 900, 900}, {"12345678", 400, 400},
+		{string(make([]byte, maxInlineLen)), 400, 400},
 	} {
 		record := EncodeReady(Job{ready, []byte(c.inline)}, c.since, 900)
 		job, since, err := DecodeReady(record)

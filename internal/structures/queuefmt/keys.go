@@ -11,14 +11,14 @@
 //	in/ID            Incoming: enqueued by a transaction, and not yet seen by a claim
 //	list/POSITION    Ready: positions are consecutive, so a claim reads the first job without a scan. If the job was
 //	                 ready before it got its position, that time follows.
-//	list/TOKEN       a Delivery. A token is a number outside [State.Head, State.Tail]:
-//	                 one from 2^52 on, or, if an earlier release made the claim, the job's last position.
+//	list/TOKEN       Delivery. A token is a number outside [State.Head, State.Tail]: one from 2^52 on, or,
+//	                 if an earlier release made the claim, the job's last position.
 //	timer/TIME/ID    Timer: the end of a delay or of a visibility timeout
 //	dead/ID          Dead
 //
 // Invariant: a job has its payload and exactly one record under in/, timer/ or dead/, or at a position of the
 // list. It also has one at a token if and only if it has a Timer with InFlight set. An inline payload (inline.go)
-// follows the first of these records. It is never at the token, which two deliveries may happen to share.
+// follows that one record. It is never at the token, which two deliveries may happen to share.
 // All times are Unix milliseconds of the cluster's clock.
 package queuefmt
 

@@ -1,5 +1,5 @@
-// Package outcomes lets the outcomes of idempotency keys with a deadline share key records, so that a busy key costs one
-// write and one later delete for each log entry, and not for each command.
+// Package outcomes lets the outcomes of idempotency keys with a deadline share key records, so that a busy key costs
+// one write and one later delete for each log entry, and not for each command.
 //
 // Deadlines are divided into windows of about four seconds. A bundle is a key record with outcomes that one entry has
 // written for one key and one window. The bundles of a key and a window are numbered from 0, and are due at its end:
@@ -11,8 +11,8 @@
 // The records are authoritative. An Index is a cache of them, which tells the sequencer which bundle to read for an ID.
 // Any outcome may have a record of its own instead, and gets one whenever a limit is reached.
 //
-// Commands with different keys share no bundle. A split would have to divide such bundles, and a busy range has far more
-// of them than one entry can copy.
+// Commands with different keys share no bundle. A split would have to divide such bundles, and a busy range has far
+// more of them than one entry can copy.
 //
 // The package never writes to the engine, and never reads a clock. Start reading at Index, which states rule B10.
 package outcomes
@@ -27,8 +27,9 @@ import (
 	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
-// windowWidth is a part of the stored format. In a wider window, a new leaseholder has more to read for its first command.
-// With a narrower one, fewer outcomes of an entry can share a bundle, because their deadlines differ by about a second.
+// windowWidth is a part of the stored format. In a wider window, a new leaseholder has more to read for its first
+// command. With a narrower one, fewer outcomes of an entry can share a bundle, because their deadlines differ by about
+// a second.
 const windowWidth = 4096 * time.Millisecond
 
 // bundleIDLen is the length of a bundle's ID. That of an outcome's own record is idempotency.SumLen.

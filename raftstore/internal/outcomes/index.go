@@ -41,21 +41,21 @@ type Reader func(kind keyrecord.Kind, key, id []byte) (*keyrecord.Record, error)
 //
 // Rule B10: A bundled outcome is found wherever its own record would be.
 // A bundle is a key record at the first key of its commands, and is written by their entry. So it commits with them, is
-// in the overlay while they are, and follows the key through splits, merges, snapshots and restarts (rule B8). It is due
-// after all its deadlines (rule B9). All copies of a command have the same key and deadline, and so the same window.
-// A search looks at the entry under evaluation, at the window's bundles and at the outcome's own record. It does so at
-// every cluster version, because an earlier leaseholder may have known of a later version.
+// in the overlay while they are, and follows the key through splits, merges, snapshots and restarts (rule B8). It is
+// due after all its deadlines (rule B9). All copies of a command have the same key and deadline, and so the same
+// window. A search looks at the entry under evaluation, at the window's bundles and at the outcome's own record. It
+// does so at every cluster version, because an earlier leaseholder may have known of a later version.
 //
 // A window's bundles are numbered without gaps, so reading from 0 up to the first missing number finds them all. Only a
 // delete makes a gap. By then all keys of the window are refused, or the key's outcomes are dropped with its span.
 //
 // The index has a window completely or not at all, and reads a window that it lacks. So forgetting is always safe. What
-// it has stays true while only this sequencer's own proposals change the bundles. The sequencer therefore clears it when
-// it gives up its proposals or its lease, and when the range's bounds change, and reports each delete of a bundle.
+// it has stays true while only this sequencer's own proposals change the bundles. The sequencer therefore clears it
+// when it gives up its proposals or its lease, and when the range's bounds change, and reports each delete of a bundle.
 //
-// Without it: a key moves to another range, which adds a bundle, and returns by a merge. The old index lacks that bundle,
-// so a retry runs again, and the next bundle overwrites it. Or the index counts a bundle whose proposal was dropped, and
-// the next leaseholder stops reading at the gap.
+// Without it: a key moves to another range, which adds a bundle, and returns by a merge. The old index lacks that
+// bundle, so a retry runs again, and the next bundle overwrites it. Or the index counts a bundle whose proposal was
+// dropped, and the next leaseholder stops reading at the gap.
 //
 // Also enforced in raftstore/eval_outcomes.go (findOutcome), eval_sequencer.go (begin, giveUp) and eval_keyrecords.go
 // (dropRecord).
@@ -65,8 +65,8 @@ type Index struct {
 	budget  *Budget
 	windows map[window]*bundles // only those that have a bundle
 
-	// added has the outcomes of the entry under evaluation, each as a record of its own. order has its keys in the order
-	// of their first outcomes, so that the entry does not depend on the order of a map.
+	// added has the outcomes of the entry under evaluation, each as a record of its own. order has its keys in the
+	// order of their first outcomes, so that the entry does not depend on the order of a map.
 	added map[window][]*keyrecord.Record
 	order []window
 }
@@ -84,8 +84,8 @@ func fingerprint(id []byte) uint32 { return crc32.ChecksumIEEE(id) }
 // NewIndex returns an empty index.
 func NewIndex(budget *Budget) *Index { return &Index{budget: budget} }
 
-// Find returns the body of an outcome that is in a bundle, or that was added since the last Flush. It returns nil if there
-// is none, and the caller then has to look for the outcome's own record.
+// Find returns the body of an outcome that is in a bundle, or that was added since the last Flush. It returns nil if
+// there is none, and the caller then has to look for the outcome's own record.
 func (x *Index) Find(read Reader, key []byte, untilMs int64, id []byte) (found []byte, _ error) {
 	w := windowOf(key, untilMs)
 	for _, own := range x.added[w] {

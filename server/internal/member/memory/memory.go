@@ -101,9 +101,9 @@ func Divide(budget, memTable, compression int64) Plan {
 	if budget >= 32*memTable {
 		p.QueuedMemTables = 2
 	}
-	// The parts take 48 of 64 shares of what the engine leaves. The others are for the state of ranges, for connections,
-	// for the checksums of Bloom filters, and for garbage that is not collected yet. A part's minimum is what
-	// its largest request needs.
+	// The parts take 48 of 64 shares of what the engine leaves. The others are for the state of ranges, for
+	// connections, for the checksums of Bloom filters, and for garbage that is not collected yet. A part's minimum is
+	// what its largest request needs.
 	share := max(0, budget-p.Engine(memTable)) / 64
 	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
 	const unbounded = 1 << 30
