@@ -89,7 +89,7 @@ type Plan struct {
 	Tails                         int64 // recent entries of watched ranges
 	Waiting                       int64 // the schedule of due tasks; as much again for parked watch requests, and an eighth for reservations
 	Expiries                      int64 // the keys that expire next
-	Outcomes                      int64 // the indexes of bundled outcomes of idempotency keys
+	Outcomes                      int64 // the indexes of bundled outcomes; as much again for those of earlier leaseholders
 	Frontend                      int64 // requests of HTTP clients; as much again for Redis clients
 	Partials                      int64 // partial results of one run of a range function
 	Procedures                    int64 // the arguments, reads and writes of running procedures; views get as much again
@@ -101,14 +101,14 @@ func Divide(budget, memTable, compression int64) Plan {
 	if budget >= 32*memTable {
 		p.QueuedMemTables = 2
 	}
-	// The parts take 48 of 64 shares of what the engine leaves. The others are for the state of ranges, for
+	// The parts take 47 of 64 shares of what the engine leaves. The others are for the state of ranges, for
 	// connections, for the checksums of Bloom filters, and for garbage that is not collected yet. A part's minimum is
 	// what its largest request needs.
 	share := max(0, budget-p.Engine(memTable)) / 64
 	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
 	const unbounded = 1 << 30
 	p.RowCache = part(7, 8, unbounded)
-	p.ScanCache = part(9, 8, unbounded)
+	p.ScanCache = part(8, 8, unbounded)
 	p.LogCache = part(2, 8, 64)
 	p.Shuffle = part(6, 128, unbounded)
 	p.Instances = part(3, 32, 1024)
@@ -118,7 +118,7 @@ func Divide(budget, memTable, compression int64) Plan {
 	p.PeerQueue = part(1, 16, 32)
 	p.Tails = part(1, 16, 64)
 	p.Waiting = part(1, 8, 64)
-	p.Outcomes = part(1, 16, 256)
+	p.Outcomes = part(1, 8, 512) / 2
 	p.Frontend = part(2, 80, 256)
 	p.Expiries, p.Procedures = part(2, 8, 1024), part(1, 16, 512)
 	return p

@@ -23,6 +23,7 @@ func TestPartsFit(t *testing.T) {
 		sum := p.Engine(64*mib) + p.RowCache + p.ScanCache + p.LogCache + p.Expiries + p.Commands + p.Backlog + 2*p.PeerQueue
 		if budget >= 2*gib {
 			sum += p.Shuffle + p.Instances + 2*p.Procedures + p.Partials + p.Tails + 2*p.Waiting + p.Waiting/8 + 2*p.Frontend
+			sum += 2 * p.Outcomes
 		}
 		require.Less(t, sum, budget*9/10, "budget %d MiB", budget/mib)
 	}
