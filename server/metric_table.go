@@ -147,6 +147,11 @@ func boolValue(b bool) float64 {
 	return 0
 }
 
+// metricTable has the metrics without labels. Collect emits the others (metrics.go). To add a metric:
+//
+//  1. Expose the value from its component, as raftstore.Store.Metrics does.
+//  2. Add a row here, and collect a new component's statistics in takeSample.
+//  3. Regenerate docs/reference/metrics.md.
 var metricTable = []struct {
 	name, help string
 	kind       prometheus.ValueType

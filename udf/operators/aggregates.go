@@ -227,6 +227,14 @@ type aggregate struct {
 // topK and sessions take an argument besides the expression.
 const topK = "topk"
 
+// aggregates has the aggregates by name. To add one:
+//
+//  1. Add an entry like that of stddev.
+//  2. If it needs new state, add a feature bit and a field of cell. Update the cell's allocation, its methods add,
+//     addInteger and merge, and codec.go, whose encoding nodes exchange and window jobs store.
+//  3. Make it need a cluster version in upgrade.go.
+//  4. Name it in the error of parseAggregate, the help of "locus query", client/query.go and the reference of
+//     expressions.
 var aggregates = map[string]aggregate{
 	"count":    {takes: tAny, result: func(c *cell) any { return int64(c.values) }},
 	"sum":      {needs: featNumbers, takes: tNumber, result: func(c *cell) any { return c.total() }},

@@ -66,7 +66,8 @@ func (r *Run) onTable(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) 
 }
 
 // confinedTx is the transaction of one operation on a table that a confined function does not share. It checks keys, and
-// not the operation, because only the stored definition says where the records are.
+// not the operation, because only the stored definition says where the records are. That costs a comparison of prefixes
+// for each key, and also holds if package tables has a bug.
 type confinedTx struct {
 	fulltx.Wrapper
 	run    *Run
