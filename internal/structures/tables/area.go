@@ -198,7 +198,7 @@ func (a area) beyond(s txn.Span, key []byte) txn.Span {
 }
 
 // usualRecords is room for the result of most scans.
-const usualRecords = 8
+const usualRecords = 4
 
 // collect reads a span, which must have a limit. No value in the result is nil.
 func collect(r txn.Reader, keyspace string, s txn.Span) (records []txn.Record, _ error) {

@@ -108,7 +108,7 @@ func (p *plan) page(r txn.Reader) (found []txn.Record, rest txn.Span, more bool,
 
 	// Add the keys that have been written since the scan began, because the page lacks those that were deleted.
 	scanned := len(found)
-	for key := range p.began.Written(a.keyspace, covered.Start, covered.End) {
+	for _, key := range p.began.Written(a.keyspace, covered.Start, covered.End) {
 		if a.contains(key) {
 			found = append(found, txn.Record{Key: key})
 		}

@@ -23,7 +23,7 @@ func DoList(tx txn.Tx, list []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return joined(results), nil
+	return joined("", results, ""), nil
 }
 
 // ListView is the name of the built-in view that runs ListInGroup.
@@ -69,15 +69,18 @@ func ListInGroup(r txn.Reader, home, text []byte) ([]byte, error) {
 	return page.JSON(), nil
 }
 
-// joined returns the JSON array of the values.
-func joined(values []json.RawMessage) []byte {
-	size := len("[]")
+// joined returns the JSON array of the values, between two texts.
+func joined(before string, values []json.RawMessage, after string) []byte {
+	size := len(before) + len("[]") + len(after)
 	for _, v := range values {
 		size += len(v) + len(",")
 	}
-	list := append(make([]byte, 0, size), '[')
+
+	text := append(make([]byte, 0, size), before...)
+	text = append(text, '[')
 	for _, v := range values {
-		list = append(append(list, v...), ',')
+		text = append(append(text, v...), ',')
 	}
-	return append(bytes.TrimSuffix(list, []byte{','}), ']')
+	text = append(bytes.TrimSuffix(text, []byte{','}), ']')
+	return append(text, after...)
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"slices"
 	"strconv"
 
 	"github.com/locuskv/locus/internal/base/lists"
@@ -104,7 +103,7 @@ func getMany(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 			records[i] = row.JSON
 		}
 	}
-	return joined(records), err
+	return joined("", records, ""), err
 }
 
 // Row returns the record of a table.get, or tables.ErrNotFound.
@@ -129,7 +128,7 @@ func (p Page) JSON() []byte {
 	if p.Next != "" {
 		end = `,"next":"` + p.Next + `"}`
 	}
-	return slices.Concat([]byte(`{"records":`), joined(p.Records), []byte(end))
+	return joined(`{"records":`, p.Records, end)
 }
 
 // List returns a page of a table.

@@ -7,7 +7,6 @@
 package undolog
 
 import (
-	"iter"
 	"slices"
 	"strconv"
 	"sync"
@@ -117,21 +116,18 @@ func (m Mark) Value(keyspace string, k []byte) (value []byte, written bool) {
 	return m.log.replaced[positions[i]].value, true
 }
 
-// Written yields the key of each write to [start, end) since the mark.
-func (m Mark) Written(keyspace string, start, end []byte) iter.Seq[[]byte] {
-	var later []replacement
-	if m.log != nil {
-		m.log.mu.Lock()
-		later = m.log.replaced[m.position:]
-		m.log.mu.Unlock()
+// Written returns the key of each write to [start, end) since the mark.
+func (m Mark) Written(keyspace string, start, end []byte) (keys [][]byte) {
+	if m.log == nil {
+		return nil
 	}
-	return func(yield func([]byte) bool) {
-		for _, r := range later {
-			k := r.key.key
-			inSpan := r.keyspace == keyspace && string(start) <= k && k < string(end)
-			if inSpan && !yield([]byte(k)) {
-				return
-			}
+	m.log.mu.Lock()
+	defer m.log.mu.Unlock()
+	for _, r := range m.log.replaced[m.position:] {
+		k := r.key.key
+		if r.keyspace == keyspace && string(start) <= k && k < string(end) {
+			keys = append(keys, []byte(k))
 		}
 	}
+	return keys
 }

@@ -14,6 +14,9 @@ import (
 // large.
 const firstPage = 32
 
+// fewRecords is room for the page of most scans.
+const fewRecords = 4
+
 // Scan implements txn.Tx. A scan that begins in the range stays at home until it reaches the range's bound.
 func (t *Tx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
 	return func(yield func(txn.Record, error) bool) {
@@ -112,6 +115,7 @@ func (s *scan) next() (r record, err error) {
 func (s *scan) fetch() error {
 	span, header := s.unread, s.t.layout.HeaderLen()
 	s.unread.End = span.Start
+	s.page = make([]record, 0, min(s.pageSize, fewRecords))
 	var spent error
 	err := s.t.from.Scan(span, s.reverse, func(key, value []byte) bool {
 		if spent = s.t.charge(key, value); spent != nil {
