@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -41,7 +42,20 @@ const (
 	// These are the formats of some plans and manifests; see plan.format.
 	formatWithTables      = 2
 	formatWithStrictRules = 4 // the checksum does not cover the format, so any two formats differ in two bits
+	// formatWithInlineJobs is that of some data files and segments; see formatOfRecords.
+	formatWithInlineJobs = 8
 )
+
+var knownFormats = []byte{formatVersion, formatWithTables, formatWithStrictRules, formatWithInlineJobs}
+
+// formatOfRecords returns the format of a data file or a segment. Earlier releases would restore a job with an inline
+// payload into a cluster that discards it, so a file with such a job has a format that they refuse.
+func formatOfRecords(inlineJobs bool) byte {
+	if inlineJobs {
+		return formatWithInlineJobs
+	}
+	return formatVersion
+}
 
 // maxContent is the greatest size of the content of any file, in bytes. It is that of a manifest: 256 MiB describe some
 // 15 TB of records.
@@ -180,8 +194,10 @@ func checkHeader(k kind, file []byte) error {
 		string(file[8:versionAt]) != signature {
 		return errForeign
 	}
-	if v := file[versionAt]; v != formatVersion && v != formatWithTables && v != formatWithStrictRules {
-		return fmt.Errorf("it has format %d, and this program reads up to format %d: use the release that wrote it, or a newer one", v, formatWithStrictRules)
+	if v := file[versionAt]; !slices.Contains(knownFormats, v) {
+		const advice = "use the release that wrote it, or a newer one"
+		latest := slices.Max(knownFormats)
+		return fmt.Errorf("it has format %d, and this program reads up to format %d: %s", v, latest, advice)
 	}
 	if file[kindAt] != byte(k) || file[sealedAt] > 1 || file[zeroAt] != 0 {
 		return errForeign

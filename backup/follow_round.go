@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
 // errMoved says that a keyspace got or lost its name while a round was running, so that the round needs a later end.
@@ -255,7 +256,12 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 			Span: k.layout().All(), From: hlc.Timestamp(s.name.after.at), To: hlc.Timestamp(cmp.Or(k.Until, s.name.end.at)),
 			Expiries: k.Expiries || before.Expiries, Dropped: k.Until != 0, Patience: roundPatience, Room: room,
 		}
-		change := func(c *locuspb.Change) error { return w.add(ctx, changelog.Entry{Change: c}) }
+		change := func(c *locuspb.Change) error {
+			if key, err := k.layout().Decode(c.Key); err == nil && queuefmt.HasInlinePayload(key, c.Value) {
+				s.inline.Store(true)
+			}
+			return w.add(ctx, changelog.Entry{Change: c})
+		}
 		record := func(c *locuspb.Change) error { return w.add(ctx, changelog.Entry{Record: true, Change: c}) }
 		requests := []feedread.Request{r}
 		if known {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/client"
@@ -102,6 +103,9 @@ type segment struct {
 	Files []entryFile `json:"files,omitempty"`
 	// NoRecords says why the segment has no key records; empty: it has them.
 	NoRecords string `json:"no_records,omitempty"`
+
+	// inline is set, while the segment is written, if it or one of its Files has a job with an inline payload.
+	inline atomic.Bool
 }
 
 // write stores a segment. Crash: files of s.Files that no segment names are deleted with their hour.
@@ -113,7 +117,8 @@ func (l changeLog) write(ctx context.Context, s *segment, entries []byte) error 
 	}
 	name := l.folder() + "/" + s.Path
 	content := slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(len(header))), header, entries)
-	return l.repo.wrong(name, l.repo.files.Put(ctx, name, l.repo.codec.encode(nil, segmentFile, name, content)))
+	file := l.repo.codec.encodePaced(nil, formatOfRecords(s.inline.Load()), segmentFile, name, content, nil)
+	return l.repo.wrong(name, l.repo.files.Put(ctx, name, file))
 }
 
 // read returns the header of a segment, and the entries in its own file.

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
 // The size of a file's records, in bytes. A file is in memory, packed and unpacked, while it is written, so the size of a
@@ -27,6 +28,7 @@ type partWriter struct {
 	layout  keys.Layout
 	records []byte // a packed batch: the records of the next file
 	next    file
+	inline  bool   // the next file has a job with an inline payload
 	done    []file // that were written; not nil
 	unpaid  int    // bytes that were read since the last wait for limit
 
@@ -54,6 +56,7 @@ func (w *partWriter) save(ctx context.Context, part int) ([]file, error) {
 	w.layout = k.layout()
 	w.records = w.records[:0]
 	w.next = file{}
+	w.inline = false
 	w.done = []file{}
 	defer func() {
 		if w.hasRoom {
@@ -137,6 +140,7 @@ func (w *partWriter) add(item client.Item) {
 		w.next.First = position(w.layout, item.Key)
 	}
 	w.records = packed.Append(w.records, item.Key, item.Value, hlc.Timestamp(item.Timestamp), hlc.Timestamp(item.Expires))
+	w.inline = w.inline || queuefmt.HasInlinePayload(item.Key, item.Value)
 	w.next.Records++
 	w.next.Bytes += int64(len(item.Key) + len(item.Value))
 }
@@ -152,11 +156,13 @@ func (w *partWriter) flush(ctx context.Context) error {
 	}
 	f.Name = fmt.Sprintf("%s/%d-%s-%d", dataFolder, w.part, w.process, len(w.done))
 	w.before, w.records = w.records, w.before[:0]
+	format := formatOfRecords(w.inline)
 	w.next = file{}
+	w.inline = false
 	w.writing = make(chan written, 1)
 	go func() {
 		name := w.place.file(f.Name)
-		w.packed = w.repo.codec.encodePaced(w.packed[:0], formatVersion, dataFile, name, w.before, w.pausing(ctx))
+		w.packed = w.repo.codec.encodePaced(w.packed[:0], format, dataFile, name, w.before, w.pausing(ctx))
 		f.stored = describe(w.packed)
 		w.writing <- written{f, w.repo.wrong(name, w.repo.files.Put(ctx, name, w.packed))}
 	}()

@@ -77,6 +77,10 @@ func DecodeReady(record []byte) (job Job, since int64, err error) {
 // HasInlinePayload reports whether a record of any keyspace is a job with an inline payload. A node before cluster
 // version 21 would discard that job, as one whose payload was deleted.
 func HasInlinePayload(key, value []byte) bool {
+	if len(value) == 0 || value[0] != format && value[0] != inlineFormat { // a backup asks for every record
+		return false
+	}
+
 	queue, name, _ := strings.Cut(string(key), string(Delimiter))
 	keys := Keys(queue + string(Delimiter))
 	switch state, _, _ := strings.Cut(name, string(Delimiter)); state {
