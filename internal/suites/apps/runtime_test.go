@@ -93,8 +93,15 @@ func TestCallsRunAtHomeOrSayWhyNot(t *testing.T) {
 		entries := func(function string, ops ...string) int {
 			return runtimeEntries(t, c, func() { runtimeCall(t, c.DB, function, ops...) })
 		}
-		require.Zero(t, entries("shop:view", runtimeSeats))
-		require.Zero(t, entries("shop:viewOwn", `{"op":"table.list","table":":notes","equal":["acme"]}`))
+		requireReadsAtHome := func(view, op string) {
+			written := entries(view, op)
+			report, err := c.DB.FunctionStats(t.Context(), view)
+			require.NoError(t, err)
+			require.Empty(t, report.Functions[0].LeftHome, "%s has taken a snapshot, which writes to each range", view)
+			require.Zero(t, written, "%s has stayed at home, so the entries may be those of background work", view)
+		}
+		requireReadsAtHome("shop:view", runtimeSeats)
+		requireReadsAtHome("shop:viewOwn", `{"op":"table.list","table":":notes","equal":["acme"]}`)
 		require.Equal(t, 1, entries("shop:do", runtimeInsert(":seats", "", 1), runtimeEnqueue, runtimeLater(":do", "1h")))
 		require.Equal(t, 1, entries("shop:own", runtimeInsert(":notes", "acme", 2)))
 
