@@ -269,7 +269,7 @@ type LimitError struct {
 	Got   int64
 	// Log has the last lines that the call of a function logged before it exceeded the limit, as FunctionError.Log.
 	Log string
-	// Advice says how to get below a limit that users share. It is empty for other limits.
+	// Advice says how to get below the limit. It is empty for most limits.
 	Advice string
 }
 

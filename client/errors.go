@@ -71,7 +71,7 @@ type (
 	//	Limit int64
 	//	Got int64
 	//	Log string // log of the function that exceeded the limit, as in FunctionError
-	//	Advice string // how to get below a limit that users share
+	//	Advice string // how to get below the limit, or empty
 	LimitError = api.LimitError
 	// FunctionError is an error that a function returned, or its crash. Nothing that the function did remains.
 	//

@@ -63,8 +63,9 @@ func TestDoIsChargedAndBounded(t *testing.T) {
 	require.ErrorAs(t, err, new(*api.FuelError))
 	require.Less(t, tx.scanned, 10)
 
-	_, err = f.CallProcedure(ctx, tx, udf.Info{}, udf.CodecRaw, []byte(listSeats))
+	_, err = f.CallProcedure(ctx, tx, udf.Info{}, udf.CodecRaw, []byte(`{"op":"table.count","table":"box:seats"}`))
 	require.ErrorContains(t, err, "one tx_do")
+	require.ErrorContains(t, err, "ask for fewer records")
 	require.Less(t, tx.scanned, records)
 	require.Zero(t, tx.openScans+len(f.runtime.procedureWorkers))
 }

@@ -141,10 +141,19 @@ func (a area) holds(key, logical []byte) bool {
 // page reads up to s.Limit keys of a span, and returns those in the area. If more is set, rest has yet to be read, even
 // if the page is empty. It leaves out the keys that lie between the area's parts in two partitions.
 func (a area) page(r txn.Reader, s txn.Span) (found []txn.Record, rest txn.Span, more bool, err error) {
-	if found, err = collect(r, a.keyspace, s); err != nil {
+	found = make([]txn.Record, 0, min(s.Limit, usualRecords))
+	size := 0
+	err = scanUntil(r, a.keyspace, s, func(record txn.Record) bool {
+		// A guest stops at the first record beyond pageBytes, which shows List that another page follows.
+		more = size > pageBytes && isGuest(r)
+		size += len(record.Value)
+		found = append(found, record)
+		return more
+	})
+	if err != nil {
 		return nil, s, false, err
 	}
-	if more = len(found) == s.Limit; more {
+	if more = more || len(found) == s.Limit; more {
 		s = a.beyond(s, found[len(found)-1].Key)
 	}
 	return slices.DeleteFunc(found, func(r txn.Record) bool { return !a.contains(r.Key) }), s, more, nil

@@ -17,7 +17,18 @@ const (
 	// smallBatch records at a time, and ends a page once that exceeds pageBytes.
 	smallBatch = 128
 	pageBytes  = 4 << 20
+	// firstFetch is how many records a guest fetches through an index before it knows their size.
+	firstFetch = 32
 )
+
+// guest is the transaction of a function that pays for each byte that it reads. It must not read far beyond the end of
+// a page, even if that takes more accesses.
+type guest interface{ PaysForBytes() }
+
+func isGuest(r txn.Reader) bool {
+	_, ok := r.(guest)
+	return ok
+}
 
 // recordBatch returns the most records that are read at a time. List reads one more record than it returns, to find out
 // whether another page follows.

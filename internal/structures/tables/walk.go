@@ -20,6 +20,11 @@ func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row
 		p.span.Limit = min(batch, p.recordBatch())
 	}
 
+	step := p.recordBatch() // the number of records to fetch at a time
+	if isGuest(r) {
+		step = firstFetch
+	}
+
 	for {
 		found, rest, more, err := p.page(r)
 		if err != nil {
@@ -27,7 +32,10 @@ func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row
 		}
 		p.span = rest
 
-		for positions := range slices.Chunk(found, p.recordBatch()) {
+		for len(found) > 0 {
+			positions := found[:min(step, len(found))]
+			found = found[len(positions):]
+
 			// Only a scan of the primary key with values has returned the records themselves.
 			records := positions
 			if p.by != nil || p.span.KeysOnly {
@@ -36,7 +44,9 @@ func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row
 				}
 			}
 
+			largest := 1
 			for i, record := range records {
+				largest = max(largest, len(record.Value))
 				row, err := p.selected(positions[i].Key, record)
 				if err != nil {
 					return err
@@ -49,6 +59,9 @@ func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row
 				if row == nil && p.span.Limit < smallBatch {
 					p.span.Limit++
 				}
+			}
+			if isGuest(r) {
+				step = min(pageBytes/largest, smallBatch)
 			}
 		}
 		if !more {

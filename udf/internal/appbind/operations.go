@@ -78,6 +78,7 @@ type confinedTx struct {
 }
 
 func (t *confinedTx) UndoLog() *undolog.Log                   { return t.undo }
+func (t *confinedTx) PaysForBytes()                           {}
 func (t *confinedTx) Before(a *fulltx.Access) error           { return a.Each(t.admit) }
 func (t *confinedTx) After(_ *fulltx.Access, err error) error { return err }
 
