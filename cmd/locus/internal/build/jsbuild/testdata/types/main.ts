@@ -57,6 +57,7 @@ export const reads = view((tx) => {
   void (holds.get(tx, 1)!.until < new Date());
   // @ts-expect-error Null is no bound.
   holds.count(tx, { before: null });
+  typeOf(plain.scan(tx).map(() => 1).toArray()).is<number[]>(true);
   return plain.get(tx, 1) satisfies Plain | undefined;
 });
 
