@@ -64,6 +64,8 @@ func TestAppInGo(t *testing.T) {
 		tick 20
 		.advance 18s
 		count "ticks" -> 19
+		visit "1.5" -> 0
+		visit "NaN" -> error: cannot contain NaN
 		buy {"id":"1"} -> error: the field "tenant"
 		buy {"tenant":"a","id":"1","to":"b"} -> error: confined
 		buy {"tenant":"a","id":"1"}
@@ -87,6 +89,7 @@ func TestAppInGo(t *testing.T) {
 		scan {"Offset":10,"Limit":150} -> [150,160]
 		countBefore 5 -> 4
 		countBefore null -> error: a bound of the query is a nil pointer
+		scan {"Limit":-1} -> error: the limit is negative
 		scan {"Index":"missing"} -> error: missing
 		.reset
 		count "nights" -> 0`)

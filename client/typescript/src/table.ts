@@ -132,10 +132,16 @@ export class Records<T, Read = unknown, Write = unknown> extends ReadRecords<T, 
 
   /** Gives some fields exactly these values, and returns the new record, or fails with "record_not_found". */
   async replaceFields(key: TableKey, set: Sent<Partial<T>>, options?: Write & Expiry): Promise<Received<T>> {
+    for (const [name, value] of Object.entries(set as object)) {
+      if (value === undefined) throw new TypeError(`the field "${name}" is undefined; update with null removes it`);
+    }
     return this.run("replace_fields", [{ key: valuesOf(key), set }], options);
   }
 
-  /** Like `replaceFields`, but merges objects and maps with the stored ones, and null removes a field. */
+  /**
+   * Like `replaceFields`, but merges objects and maps with the stored ones, and null removes a field. It ignores a
+   * field that is undefined, as JSON does, whereas `replaceFields` refuses it.
+   */
   async update(key: TableKey, set: Patch<T> | Patch<Sent<T>>, options?: Write & Expiry): Promise<Received<T>> {
     return this.run("update", [{ key: valuesOf(key), set }], options);
   }

@@ -35,6 +35,13 @@ test("deleteWhere does not take an undefined partition for all", async (t) => {
   ]);
 });
 
+test("replaceFields refuses an undefined field, which would keep its value", async (t) => {
+  const table = new Locus(await serve(t, () => '{"results":[{}]}')).table("t");
+  await assert.rejects(table.replaceFields(1, { buyer: undefined }), /TypeError: the field "buyer" is undefined/);
+  await table.replaceFields(1, { buyer: null, address: { city: undefined } });
+  await table.update(1, { buyer: undefined });
+});
+
 test("null in a selection does not select all records", async (t) => {
   const sent: string[] = [];
   const db = new Locus(await serve(t, (_, body) => sent.push(body) && '{"results":[{"records":[]}],"records":[]}'));

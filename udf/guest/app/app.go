@@ -352,16 +352,30 @@ func NewCounter(name string) Counter {
 
 // Add adds to the counter at the commit, without a conflict.
 func (c Counter) Add(tx txn.Tx, n int64, key ...any) error {
+	if slices.ContainsFunc(key, isNaN) {
+		return errNaN
+	}
 	return tx.Add("", slices.Concat(c.prefix, tuple.MustPack(key...)), n)
 }
 
 // Get returns the value of the counter.
 func (c Counter) Get(tx txn.Reader, key ...any) (int64, error) {
+	if slices.ContainsFunc(key, isNaN) {
+		return 0, errNaN
+	}
 	value, found, err := tx.Get("", slices.Concat(c.prefix, tuple.MustPack(key...)))
 	if !found {
 		return 0, err
 	}
 	return strconv.ParseInt(string(value), 10, 64)
+}
+
+// errNaN refuses a key under which all invalid IDs would share one counter.
+var errNaN = errors.New("the key of a counter cannot contain NaN")
+
+func isNaN(element any) bool {
+	v := reflect.ValueOf(element)
+	return v.CanFloat() && math.IsNaN(v.Float())
 }
 
 // Refusal says why an operation was refused. The operation has written nothing, so the procedure can go on.

@@ -106,6 +106,7 @@ export function* scan<T>(format: Format, span: Span, open: (start: Key, end: Key
   refuseNull(span);
   const bounds = boundsOf(span);
   let left = span.limit ?? Infinity;
+  if (!(left >= 0)) throw new TypeError(`limit must be 0 or more, not ${left}`);
   if (!bounds || left <= 0) return;
   const handle = open(...bounds);
   try {

@@ -102,7 +102,7 @@ var callForms = map[string][]string{
 	"call": {
 		`t.get(tx, <key>)`, `t.get(tx, <key>, <index>)`, `t.getMany(tx, <keys>)`, `t.getMany(tx, <keys>, <index>)`,
 		`t.insert(tx, <record>, <ttl>)`, `t.put(tx, <record>)`, `t.put(tx, <record>, <ttl>)`, `t.delete(tx, <key>)`,
-		`t.update(tx, <key>, <record>, <ttl>)`, `t.replaceFields(tx, <key>, <record>, <ttl>)`,
+		`t.update(tx, <key>, <record>, <ttl>)`, `t.replaceFields(tx, <key>, <row>, <ttl>)`,
 		`t.count(tx, <selection>)`, `t.list(tx, <selection>)`, `[...t.scan(tx, <selection>)]`, `[...t.scan(tx)]`,
 		`(s => [<step>, <step>, <step>, <step>])(t.scan(tx, <selection>))`,
 		`q.enqueue(tx, <payload>)`, `q.enqueue(tx, <payload>, <delay>)`, `q.ack(tx, <text>)`,
@@ -127,9 +127,11 @@ var callForms = map[string][]string{
 	"value":    {`<field>`, `null`, `[<field>, {a: <field>}]`, `new Map([[1, <field>]])`, `new Uint8Array(3)`},
 	"record":   {`{}`, `{id: <field>, b: <value>}`, `{...t.get(tx, 1), c: <value>}`, `{a: undefined, toJSON: (k) => k}`},
 	"record?":  {`<field>`, `(o => o.o = o)({})`, `{get a() { throw new Error("getter") }}`, `Promise.resolve()`},
+	"row":      {`{a: 1}`, `{a: "é", b: 2.5, c: null, d: true}`},
+	"row?":     {`<record>`, `{a: 1, b: undefined}`, `{get a() {}}`},
 	"payload":  {`<text>`, `<record>`, `<value>`, `new Uint8Array([255, 0])`},
 	"element":  {`<text>`, `0`, `-0`, `255`, `256`, `-1`, `-255`, `-256`, `2 ** 32`, `-(2 ** 53) + 1`, `2 ** 53 - 1`},
-	"element?": {`<field>`, `2 ** 53`, `{uuid: "x"}`},
+	"element?": {`<field>`, `2 ** 53`, `NaN`, `{uuid: "x"}`},
 	"amount":   {`1`, `0`, `-5`, `2 ** 53 - 1`},
 	"amount?":  {`<field>`, `2 ** 53`, `Infinity`},
 
@@ -153,7 +155,7 @@ var callForms = map[string][]string{
 	"option?": {`[Symbol()]: 1`, `cursor: null`, `cursor: 2`, `cursor: () => 1`, `offset: null`, `op: "x"`,
 		`table: "x"`, `0: 1`, `from: null`, `before: null`, `equal: null`, `index: null`},
 	"limit":  {`1`, `2`, `100`, `101`, `200`, `2 ** 40`, `undefined`},
-	"limit?": {`0`, `-0`, `-1`, `1.5`, `"2"`, `2n`, `null`, `Infinity`},
+	"limit?": {`0`, `-0`, `-1`, `1.5`, `"2"`, `2n`, `null`, `Infinity`, `NaN`},
 }
 
 var placeholder = regexp.MustCompile(`<\w+\??>`)
@@ -240,6 +242,10 @@ func TestNativeMethods(t *testing.T) {
 		{`for (let i = 0; i < 3000; i++) t.scan(tx).next(); return new Uint8Array(6e7).length`, `60000000`, 3000},
 		{`const s = t.scan(tx, {get limit() { s.next() }}); s.next()`, `cannot invoke a running generator`, 0},
 		{`console.log(t.scan(tx)); return t.scan(tx) instanceof Iterator`, `true [generator]`, 0},
+
+		// All invalid IDs would share one counter.
+		{`c.add(tx, 1, "a", NaN)`, `TypeError: the key of a counter cannot contain NaN`, 0},
+		{`return c.get(tx, NaN)`, `TypeError: the key of a counter cannot contain NaN`, 0},
 
 		// Subclasses and mocks get their calls.
 		{`class Mine extends t.constructor { get(tx, id) { return [super.get(tx, id), this.name] } }

@@ -48,6 +48,8 @@ func TestKeys(t *testing.T) {
 		{`return [...ks.text.scan({prefix: "g/", start: null})]`, `error: start cannot be null`},
 		{`return [...ks.text.scan({prefix: "g/", end: null})]`, `error: end cannot be null`},
 		{`return [...ks.text.scan({prefix: "g/", limit: null})]`, `error: limit cannot be null`},
+		{`return [...ks.text.scan({prefix: "g/", limit: NaN})]`, `error: limit must be 0 or more, not NaN`},
+		{`return [...ks.text.scan({prefix: "g/", limit: -1})]`, `error: limit must be 0 or more, not -1`},
 		{`return [...ks.text.scan({prefix: null})]`, `error: prefix cannot be null`},
 		{`ks.put("g/a", 1, {tll: 5})`, `error: the option "tll" is none of ttl`},
 		{`ks.put("g/a", 1, {ttl: "1m"})`, `error: ttl must be a positive number of milliseconds`},
@@ -80,6 +82,8 @@ func TestProcedures(t *testing.T) {
 		{`return [[...people.scan(tx)].length, [...people.scan(tx, {limit: 101})].length, people.list(tx, {after: 248}).records.length]`, `[250,101,1]`},
 		{`people.insert(tx, {id: 999, email: "x"}, {ttl: 2000})`, `{"id":999,"email":"x"} for 2s`},
 		{`people.update(tx, 7, {roles: {a: 1}}); return [people.replaceFields(tx, 7, {roles: {c: 1}}).roles]`, `[{"c":1}]`},
+		{`people.replaceFields(tx, 7, {rate: undefined})`, `TypeError: the field "rate" is undefined; update with null removes it`},
+		{`return [people.update(tx, 7, {email: undefined}).email]`, `["p7"]`},
 		{`people.update(tx, 999, {})`, `failed (0): main.ts:26: Refusal: `},
 		{`people.get(tx, [undefined])`, `field 1 of the key is undefined`},
 		{`tx.queue("mail").enqueue({to: tx.caller}, {delay: 1000})`, `{"to":"ann"}`},
@@ -118,12 +122,42 @@ func TestViews(t *testing.T) {
 		{`return [...people.scan(tx, {limit: null})].length`, `error: limit cannot be null`},
 		{`return [people.count(tx, {before: undefined}), people.list(tx, {cursor: null}).records.length]`, `[250,100]`},
 		{`return people.list(tx, {limit: 0})`, `{"records":[]}`},
+		// An invalid limit must not stand for no records.
+		{`return [...people.scan(tx, {limit: NaN})]`, `error: NaN`},
+		{`return [...people.scan(tx, {limit: -1})]`, `error: the limit is negative`},
+		{`return [...people.scan(tx, {limit: 0})]`, `[]`},
 		{`people.delete(tx, 7)`, `error: may not`},
 		{`try { tx.keyspace("default").put("a", 1) } catch {}`, `error: may not`},
 	} {
 		expect(t, c[1], outcome(local.Run(t.Context(), module, local.Options{
 			Function: "look", CompiledDir: cacheDir(), Tables: map[string]local.Table{"people": people}, Argument: quote(c[0]),
 		})), c[0])
+	}
+}
+
+// A page of large records ends early, and reads little beyond its end. A whole page would exceed the limit on the bytes
+// of one operation, or the view's fuel.
+func TestScansOfLargeRecords(t *testing.T) {
+	module, _, err := buildSource(t, `export const ids = sdk.view({tables: ["posts"]},
+		(tx, {take, ...options}) => sdk.table("posts").scan(tx, options).take(take).map((p) => p.id).toArray())`)
+	require.NoError(t, err)
+
+	for _, c := range []struct {
+		index            string
+		rows, size, take int
+	}{{"", 180, 45_000, 180}, {"n", 180, 45_000, 180}, {"", 101, 500_000, 18}, {"n", 101, 500_000, 1}} {
+		posts := local.Table{Definition: []byte(`{"key":["id:integer"],"indexes":[{"name":"n","fields":["n:integer"]}]}`)}
+		var ids []int
+		for i := range c.rows {
+			posts.Records = append(posts.Records, fmt.Appendf(nil, `{"id":%d,"n":%[1]d,"body":"%*s"}`, i, c.size, ""))
+			ids = append(ids, i)
+		}
+		want, _ := json.Marshal(ids[:c.take])
+
+		assert.Equal(t, string(want), outcome(local.Run(t.Context(), module, local.Options{
+			Function: "ids", CompiledDir: cacheDir(), Tables: map[string]local.Table{"posts": posts},
+			Argument: fmt.Appendf(nil, `{"take":%d,"index":%q}`, c.take, c.index),
+		})), "%+v", c)
 	}
 }
 

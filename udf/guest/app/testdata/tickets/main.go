@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"time"
 
@@ -101,6 +102,10 @@ func init() {
 			return 0, err
 		}
 		return chores.Count(tx, app.Query{Index: "byDone", Equal: []any{false}})
+	})
+	app.Procedure("visit", app.Options{}, func(_ context.Context, tx txn.Tx, text string) (int, error) {
+		id, _ := strconv.ParseFloat(text, 64)
+		return 0, counts.Add(tx, 1, id)
 	})
 	app.Procedure("tour", app.Options{}, tour)
 	app.View("mine", app.Options{}, func(ctx context.Context, tx txn.Reader, _ any) (ids []int, err error) {

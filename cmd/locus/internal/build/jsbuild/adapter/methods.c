@@ -192,6 +192,9 @@ Value perform(Buffer *b, MethodID id) {
 }
 
 static Value run_operation(MethodID id, Value self, const Value *arguments) {
+    /* The general function refuses a field that is undefined. A row has none. */
+    if (id == REPLACE_FIELDS && !is_row(arguments[2])) return UNUSUAL;
+
     Buffer b = STACK_BUFFER;
     Value result = write_operation(&b, id, self, arguments, 0) ? perform(&b, id) : UNUSUAL;
     free_buffer(&b);

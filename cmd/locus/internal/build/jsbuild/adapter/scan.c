@@ -68,13 +68,14 @@ void EXPORT(slot_free_scan)(Runtime *runtime, Value object) {
 static bool turn_page(Scan *s) {
     Buffer *b = &s->operation;
     Paging *p = &s->paging;
+    release(s->source); /* first, because two large pages may not fit into the memory */
+
     uint32_t common = b->n;
     bool ok = write_member(b, $limit, INT(p->left < PAGE_RECORDS ? p->left : PAGE_RECORDS));
     if (ok && p->cursor != UNDEFINED) ok = write_member(b, $cursor, p->cursor);
     Value page = ok ? perform(b, SCAN) : EXCEPTION;
     b->n = common;
 
-    release(s->source);
     release(p->cursor);
     s->at = 0;
     s->source = page;
