@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -76,7 +77,7 @@ type Effects map[Sale]Counts
 // Counts says how often each effect of a sale has happened.
 type Counts struct{ Rows, Entries, Jobs, Reminders, Tallies int }
 
-// Read reads one snapshot of the app as plain records, so that it does not rely on the code of tables and queues.
+// Read reads one snapshot of the app as plain records, so that it relies on no operation of tables or queues.
 func (a App) Read(ctx context.Context, db *client.DB) (Effects, error) {
 	ks := db.Keyspace(string(a))
 	e := Effects{}
@@ -100,6 +101,9 @@ func (e Effects) add(item client.Item) (err error) {
 	case bytes.HasPrefix(item.Key, []byte(appfmt.Queues+"mail/job/")):
 		jobs = 1
 		err = json.Unmarshal(item.Value, &sale)
+	case queuefmt.HasInlinePayload(item.Key, item.Value):
+		jobs = 1
+		err = json.Unmarshal(queuefmt.InlinePayload(item.Key, item.Value), &sale)
 	case len(key) > 2 && (key[1] == "seats" || key[1] == "orders"):
 		rows = 1
 		err = json.Unmarshal(item.Value, &sale)

@@ -76,23 +76,30 @@ func DecodeReady(record []byte) (job Job, since int64, err error) {
 
 // HasInlinePayload reports whether a record of any keyspace is a job with an inline payload. A node before cluster
 // version 21 would discard that job, as one whose payload was deleted.
-func HasInlinePayload(key, value []byte) bool {
+func HasInlinePayload(key, value []byte) bool { return len(InlinePayload(key, value)) > 0 }
+
+// InlinePayload returns the part of a record that is a job's inline payload. It is empty for all other records.
+func InlinePayload(key, value []byte) []byte {
 	if len(value) == 0 || value[0] != format && value[0] != inlineFormat { // a backup asks for every record
-		return false
+		return nil
 	}
 
 	queue, name, _ := strings.Cut(string(key), string(Delimiter))
 	keys := Keys(queue + string(Delimiter))
 	switch state, _, _ := strings.Cut(name, string(Delimiter)); state {
 	case "in":
-		job, inline, _ := Decode[Incoming](value)
-		return len(inline) > 0 && string(key) == string(keys.Incoming(job.ID))
+		if job, inline, _ := Decode[Incoming](value); string(key) == string(keys.Incoming(job.ID)) {
+			return inline
+		}
 	case "timer":
-		t, inline, _ := Decode[Timer](value)
-		return len(inline) > 0 && string(key) == string(keys.Timer(t.Due, t.ID))
+		if t, inline, _ := Decode[Timer](value); string(key) == string(keys.Timer(t.Due, t.ID)) {
+			return inline
+		}
 	case "list":
-		job, _, _ := DecodeReady(value)
-		return len(job.Inline) > 0 && value[0] == inlineFormat && len(key) == len(keys.Position(0))
+		if value[0] == inlineFormat && len(key) == len(keys.Position(0)) {
+			job, _, _ := DecodeReady(value)
+			return job.Inline
+		}
 	}
-	return false
+	return nil
 }

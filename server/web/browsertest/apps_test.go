@@ -3,6 +3,7 @@
 package browsertest_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -54,6 +55,23 @@ func TestQueuesAndLocksInBrowser(t *testing.T) {
 	p.Click(`[data-name="post"]`)
 	p.AwaitText("#contents", markup)
 	require.Empty(t, p.Texts("#apps img"))
+	require.Equal(t, markup, p.Texts("#contents code")[0])
+
+	// A small payload is a part of its job's record, whose form depends on the job's state.
+	texts, err := queue.Open(ctx, c.DB, "queues", "texts", queue.Options{})
+	require.NoError(t, err)
+	large := strings.Repeat("x", 300)
+	for _, payload := range []string{"in flight", "ready", large} {
+		_, err := texts.Enqueue(ctx, []byte(payload))
+		require.NoError(t, err)
+	}
+	_, err = texts.Claim(ctx)
+	require.NoError(t, err)
+	p.AwaitText("#queues", "texts")
+	p.Click(`[data-name="texts"]`)
+	p.AwaitText("#contents", "in flight")
+	require.Equal(t, []string{"ready", "in flight", large}, p.Texts("#contents code"))
+
 	p.Click(`[data-name="shop:seats"]`)
 	p.Click("[data-cursor]")
 	p.AwaitText("#contents", `{"id":50}`)

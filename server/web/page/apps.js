@@ -63,23 +63,31 @@ const appFunctions = () => listAll("functions").then((answer) =>
 const nameCell = (panel, { name, keyspace }) => panel !== "tables" && panel !== "queues" ? userText(name)
   : h("button", { class: "link", "data-name": name, "data-keyspace": panel === "queues" && keyspace }, userText(name));
 
+/** A payload follows a header of so many bytes in the records with each prefix. Package queuefmt describes them. */
+const payloadOffsets = Object.entries({ "list/000": 29, "in/": 25, "timer/": 39, "job/": 0 });
+
 /**
- * payloadsOf returns those of a queue's first jobs. Package queuefmt describes their keys, inside and outside an app.
+ * payloadsOf returns those of a queue's first jobs in each state, inside or outside an app.
  * @type {(keyspace: string, name: string, signal: AbortSignal) => Promise<string[]>}
  */
 async function payloadsOf(keyspace, name, signal) {
-  const jobs = `${name.replace(/[%/]/g, encodeURIComponent)}/job/`;
-  const scan = (/** @type {string} */ prefix) => scanRecords({ keyspace, prefix: encode(prefix) }, undefined, 50, signal);
-  const answers = await Promise.allSettled([scan(`\x01\x19\x02${jobs}`), scan(jobs)]); // a grant may cover only one
-  if (answers[0].status === "rejected" && answers[1].status === "rejected") throw answers[0].reason;
-  return answers.flatMap((a) => a.status === "fulfilled" ? a.value.items.map((item) => printable(item.value.subarray(0, 2000))) : []);
+  const queue = `${name.replace(/[%/]/g, encodeURIComponent)}/`;
+  const scans = [`\x01\x19\x02${queue}`, queue].flatMap((keys) => payloadOffsets.map(async ([state, offset]) => {
+    const { items } = await scanRecords({ keyspace, prefix: encode(keys + state) }, undefined, 50, signal);
+    const withPayloads = items.filter((item) => offset === 0 || item.value.length > offset);
+    return withPayloads.map((item) => printable(item.value.subarray(offset, offset + 2000)));
+  }));
+
+  // A grant may cover only one of the two places.
+  await Promise.any(scans).catch((/** @type {AggregateError} */ e) => Promise.reject(e.errors[0]));
+  return (await Promise.allSettled(scans)).flatMap((a) => a.status === "fulfilled" ? a.value : []);
 }
 
 const contents = new Requests();
 
 // A button names a page of a table or, with a keyspace, a queue.
 onButton($("apps"), async ({ name = "", keyspace, cursor = "" }) => {
-  const signal = contents.next(), title = h("h2", {}, keyspace ? "The oldest jobs of " : "Records of ", userText(name));
+  const signal = contents.next(), title = h("h2", {}, keyspace ? "The first jobs of " : "Records of ", userText(name));
   try {
     const page = keyspace ? "{}" : await tablePage(name, cursor, signal), { next } = JSON.parse(page);
     const rows = keyspace ? await payloadsOf(keyspace, name, signal) : elementsOf(memberOf(page, "records")).map((r) => visible(r.slice(0, 2000)));
