@@ -18,7 +18,7 @@ func init() {
 			{Right: `case s.expect != "" && s.expect != digestOf(s, *r):`, Wrong: "case false:"},
 		}, "transfer", briefly},
 		{"a view function reads the newest data instead of its snapshot", "server/internal/compute/view/view.go", []clustertest.Break{
-			{Right: "result, err = c.run(ctx, &snapshot{\n\t\t\tReader: tx.Portable(),", Wrong: "result, err = c.run(ctx, &snapshot{\n\t\t\tReader: tableclient.Reader(ctx, db),"},
+			{Right: "Reader:    tx.Portable(),", Wrong: "Reader: tableclient.Reader(ctx, db),"},
 			{Right: "import (", Wrong: `import ("github.com/locuskv/locus/internal/admin/tableclient"`},
 		}, "transfer", briefly},
 	}...)
