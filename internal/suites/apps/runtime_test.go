@@ -84,8 +84,11 @@ func runtimeEntries(t *testing.T, c *locustest.Cluster, f func()) int {
 	return proposed() - before
 }
 
+// This test is not parallel. All clusters of a process share the last seen definition of "shop:notes", and a call reads
+// the reserved partition if another test has replaced that definition, or has made the process forget it.
 func TestCallsRunAtHomeOrSayWhyNot(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t)
 		deploy(t, c.DB, "shop", runtimeApp)
 		runtimeSplit(t, c.DB)
 		runtimeCall(t, c.DB, "shop:own", runtimeInsert(":notes", "acme", 1)) // the first call in a partition reads the definition
