@@ -23,9 +23,9 @@ const objectForms = [
   withGetters,
 ];
 
-const recordForms = [
+// replaceFields refuses a field that is undefined, so only the other methods get such a record.
+const replacementForms = [
   ...objectForms,
-  (record) => ({ unset: undefined, ...record }),
   (record) => ({ toJSON: () => record }),
   (record) => new Map(Object.entries(record)),
   (record) => {
@@ -34,6 +34,8 @@ const recordForms = [
     return copy;
   },
 ];
+
+const recordForms = [...replacementForms, (record) => ({ unset: undefined, ...record })];
 
 const valueForms = [
   (value) => value,
@@ -136,7 +138,7 @@ class Run {
 
   replace_fields(tx, t, o) {
     if (!t.replaceFields) return tx.run({ op: "table.replace_fields", table: t.name, key: o.key, set: o.set });
-    return t.replaceFields(tx, keyOf(o, o.key), recordOf(o, o.set), writeOptionsOf(o));
+    return t.replaceFields(tx, keyOf(o, o.key), choose(o, 2, replacementForms)(o.set), writeOptionsOf(o));
   }
 
   rewrite(tx, t, o) {
