@@ -211,7 +211,6 @@ const usualRecords = 4
 
 // collect reads a span, which must have a limit. No value in the result is nil.
 func collect(r txn.Reader, keyspace string, s txn.Span) (records []txn.Record, _ error) {
-	records = make([]txn.Record, 0, min(s.Limit, usualRecords))
 	err := scanUntil(r, keyspace, s, func(record txn.Record) bool {
 		records = append(records, record)
 		return false

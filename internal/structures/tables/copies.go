@@ -6,12 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
 
 // noPartition is the reserved partition, which has the definitions and the colocated tables.
-var noPartition = tuple.MustPack(nil)
+var noPartition = packedNull
 
 // copyLife is the least time to live of a copy in a table whose records expire, so that an empty partition disappears.
 const copyLife = 24 * time.Hour
