@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/calltrace"
 	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -64,6 +65,7 @@ func withHome(
 		if err != nil {
 			return &InvalidArgumentError{Reason: "function " + f.name + ": " + err.Error()}
 		}
+		calltrace.From(ctx).Partitioned(rule.partition.Name)
 		return send(f.name, Home{db.Keyspace(app), home})
 	}
 
