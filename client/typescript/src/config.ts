@@ -20,7 +20,12 @@ export interface LocusOptions {
   watchIdleTimeout?: number | undefined;
   /** How many requests are sent at once, apart from streams, waits and renewals. Others wait. The default is 256. */
   maxRequests?: number | undefined;
+  /** Whether short requests share one WebSocket to each node, where that is possible. The default is true. */
+  webSocket?: boolean | undefined;
 }
+
+/** @internal Whether the runtime is Node.js itself. */
+export const isNode = !process.versions.bun && !process.versions.deno;
 
 /** @internal A node with its pool of connections. Idle connections do not keep the process alive. */
 export interface Endpoint {
@@ -61,7 +66,7 @@ function overTLS(tls: LocusOptions["tls"]) {
   });
   if (!cert !== !key) throw new TypeError("tls.cert and tls.key must be given together");
   // Bun and Deno may ignore the agent's secureContext. In Node.js, these options would slow down each request.
-  const pems = process.versions.bun || process.versions.deno ? { ca, cert, key } : {};
+  const pems = isNode ? {} : { ca, cert, key };
   const agent = new https.Agent({ keepAlive: true, secureContext: createSecureContext({ ca, cert, key }) });
   return { agent, send: (options: http.RequestOptions) => https.request(Object.assign(options, pems)) };
 }

@@ -1,5 +1,6 @@
-import type { Attempt, Request } from "./attempt.js";
+import type { Request } from "./attempt.js";
 import { type ErrorBody, errorOf, hasCode, warn } from "./errors.js";
+import type { HTTPAttempt } from "./http.js";
 import type { Transport } from "./transport.js";
 import { onAbort } from "./waiting.js";
 import type { RequestOptions } from "./wire.js";
@@ -28,7 +29,7 @@ export class Events implements AsyncDisposable {
     if (signal?.aborted) this.#stop.abort(signal.reason);
 
     const request = () => ({ ...first, headers: { ...first.headers, "last-event-id": this.lastID } });
-    const read = (attempt: Attempt) => this.#read(attempt, silence);
+    const read = (attempt: HTTPAttempt) => this.#read(attempt, silence);
     this.stream = transport.stream({ request, read, resume: "until closed" }, { signal: this.#stop.signal, timeout });
   }
 
@@ -56,7 +57,7 @@ export class Events implements AsyncDisposable {
   }
 
   /** Yields the server-sent events of one connection. The position moves only when an event is complete. */
-  async *#read(attempt: Attempt, silence: number): AsyncGenerator<Event> {
+  async *#read(attempt: HTTPAttempt, silence: number): AsyncGenerator<Event> {
     let event: Event = {};
     for await (const lines of attempt.lines(silence)) {
       for (const line of lines) {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/locuskv/locus/server/doors"
+	"github.com/locuskv/locus/server/doors/internal/socket"
 )
 
 // connKey is the key of a request's connection in its context.
@@ -28,6 +29,7 @@ func socketOf(c net.Conn) net.Conn {
 
 var (
 	errGone   = &problem{http.StatusServiceUnavailable, "unavailable", "the client closed its connection before the write began; nothing was done"}
+	errLate   = &problem{http.StatusServiceUnavailable, "too_late", "the write could not begin by its Locus-Deadline; nothing was done"}
 	errPaused = &problem{http.StatusServiceUnavailable, "unavailable", "the node was suspended, and the write may have waited for it; nothing was done"}
 )
 
@@ -36,6 +38,8 @@ func (d *Door) checkWanted(r *http.Request) error {
 	switch {
 	case r.Context().Err() != nil || gone(r.Context()):
 		return errGone
+	case socket.Late(r):
+		return errLate
 	case d.o.Client.Resumed():
 		return errPaused
 	}

@@ -6,6 +6,7 @@
 //	        origin.go ───┘ ├─ multiget.go, transactions.go        several keys
 //	        (who may ask)  ├─ watch.go, events.go, streams.go     changes as server-sent events
 //	                       ├─ queries.go, functions.go            queries and calls
+//	                       ├─ sockets.go, hints.go                many requests on a WebSocket, and where to send them
 //	                       ├─ queues.go, locks.go, polls.go       work queues and locks
 //	                       └─ keyspaces.go, registry.go           administration
 //
