@@ -1,6 +1,6 @@
 import { validateHeaderValue } from "node:http";
 import { Attempt, type Request } from "./attempt.js";
-import { errorOf, type LocusError } from "./errors.js";
+import { errorOf } from "./errors.js";
 import type { Retry } from "./retry.js";
 import type { Socket } from "./socket.js";
 import { after, onAbort } from "./waiting.js";
@@ -9,9 +9,9 @@ import { after, onAbort } from "./waiting.js";
 export class Exchange extends Attempt {
   /** The parts of the response's body that have arrived. */
   readonly parts: Buffer[] = [];
-  readonly #id: number;
+  readonly id: number;
   readonly #timer: NodeJS.Timeout;
-  readonly #unlisten: () => void;
+  readonly #unlisten: (() => void) | undefined;
   #resolve!: (body: Buffer) => void;
   #reject!: (error: unknown) => void;
   readonly #body = new Promise<Buffer>((resolve, reject) => {
@@ -21,7 +21,7 @@ export class Exchange extends Attempt {
   #head = "";
   #headers: Record<string, string> | undefined;
 
-  constructor(readonly socket: Socket, request: Request, retry: Retry) {
+  constructor(readonly socket: Socket, request: Request, private readonly retry: Retry) {
     super(socket.node, request);
     const timeout = Math.min(retry.attemptTimeout, retry.left);
     let head = `${request.method} ${request.path}`;
@@ -32,11 +32,10 @@ export class Exchange extends Attempt {
     const key = retry.policy.idempotencyKey;
     if (key) head += `\nIdempotency-Key: ${key}\nLocus-Deadline: ${socket.deadline(timeout)}`;
 
-    this.#id = socket.send(this, head, request.body ?? "");
-    this.#timer = after(timeout, () => {
-      this.fail(errorOf({ code: "timeout", message: `${this.node.origin} did not answer in time` }));
-    });
-    this.#unlisten = onAbort(retry.signals, () => this.fail(retry.aborted()!));
+    this.id = socket.send(this, head, request.body ?? "");
+    this.#timer = after(timeout, () => this.fail("timeout", `${this.node.origin} did not answer in time`));
+    // The socket listens for the closing of the client.
+    this.#unlisten = retry.policy.signal && onAbort([retry.policy.signal], () => this.fail("aborted", ""));
   }
 
   get headers(): Record<string, string> {
@@ -72,15 +71,15 @@ export class Exchange extends Attempt {
     }
   }
 
-  /** Ends the attempt without a response. A request that is still queued does not leave. */
-  fail(error: LocusError): void {
-    this.socket.cancel(this.#id);
-    this.#reject(error);
+  /** Ends the attempt without a response. A request that is still queued does not leave. An abort hides other errors. */
+  fail(code: string, message: string): void {
+    this.socket.cancel(this);
+    this.#reject(this.retry.aborted() ?? errorOf({ code, message }));
   }
 
   close(): void {
     clearTimeout(this.#timer);
-    this.#unlisten();
-    this.socket.cancel(this.#id);
+    this.#unlisten?.();
+    this.socket.cancel(this);
   }
 }
