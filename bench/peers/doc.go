@@ -6,7 +6,7 @@
 //	peers run     run a workload (bench/load) on either of them, and print the report as JSON
 //	peers watch   run a workload of watchers (bench/load/feedload) on etcd
 //	peers tpcc    load, measure or check the TPC-C benchmark (bench/tpcc) on either of them
-//	peers tables  start Locus and PostgreSQL, and run the workloads on tables (internal/tableload) on both
+//	peers tables  start Locus and PostgreSQL, and run the workloads on tables (internal/tableload) from Go and Node.js
 //
 // Users run "locus bench", which builds it and passes the flags on.
 package main

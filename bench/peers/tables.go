@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,16 +43,18 @@ type tableRun struct {
 	doors    []string // the addresses at which the nodes serve HTTP, behind the delay of --rtt
 	postgres *postgres.Servers
 	pool     *pgxpool.Pool
-	stocks   map[string]*stock // by workload in Locus, and one for PostgreSQL
+	stocks   map[string]*stock       // by workload in Locus, and one for PostgreSQL
+	node     map[string]*nodeProcess // by driver
 }
 
 // runTables starts and loads the stores, and reports the chosen rows.
 func runTables(ctx context.Context, args []string) (err error) {
-	r := &tableRun{stocks: map[string]*stock{}}
+	r := &tableRun{stocks: map[string]*stock{}, node: map[string]*nodeProcess{}}
 	rows := new(regexp.Regexp)
 	f := flag.NewFlagSet("peers tables", flag.ExitOnError)
 	binary := f.String("locus", "locus", "the nodes' binary")
 	programs := f.String("postgres", "", "directory with PostgreSQL's programs")
+	typescript := f.String("typescript", "", "directory of the TypeScript client")
 	rtt := f.Duration("rtt", 0, "delay to add to each round trip")
 	f.IntVar(&r.plan.Rounds, "rounds", 3, "number of measurements per row")
 	f.DurationVar(&r.plan.Duration, "duration", time.Second, "duration of each measurement")
@@ -99,6 +102,11 @@ func runTables(ctx context.Context, args []string) (err error) {
 	if err := tableSize.Load(ctx, r.locus.DB, *binary, g.Dir(), tableload.Source); err != nil {
 		return err
 	}
+	if *typescript != "" {
+		if err := r.startNode(ctx, g, *typescript); err != nil {
+			return err
+		}
+	}
 
 	return r.report(ctx, rows)
 }
@@ -106,14 +114,17 @@ func runTables(ctx context.Context, args []string) (err error) {
 // report measures the rows. It prints them on standard error, which "locus bench" passes on without delay.
 func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
 	fmt.Fprintf(os.Stderr, "%s\n%-24s %12s %12s %11s  %-22s  %s\n", load.TieRule,
-		"row", "median ops/s", "of postgres", "connections", "rounds", "servers' CPU µs/op")
+		"row", "median ops/s", "of postgres", "connections", "rounds", "CPU µs/op: client + servers")
 	for _, clients := range []int{maxClients, 1} {
 		for _, workload := range tableWorkloads {
 			var chosen []*tableRow
-			for _, via := range []string{"postgres", "http", "go"} {
+			for _, via := range append([]string{"postgres", "http", "go"}, nodeDrivers...) {
 				row := r.newRow(workload, clients, via)
 				implemented := workload != "key" || via == "http"
-				running := via != "postgres" || r.pool != nil
+				if slices.Contains(nodeDrivers, via) {
+					implemented = row.node != nil && slices.Contains(nodeWorkloads, workload)
+				}
+				running := !row.onPostgres || r.pool != nil
 				if rows.MatchString(row.Name) && implemented && running {
 					chosen = append(chosen, row)
 				}
@@ -124,19 +135,26 @@ func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
 				return err
 			}
 
-			// PostgreSQL's row comes first, and the others are compared with it.
-			var base []float64
-			for _, row := range chosen {
-				fmt.Fprintf(os.Stderr, "%-24s %12.0f %12s %11s  %6.0f  %4.0f\n",
-					row.Name, load.Median(row.Rates), load.Verdict(row.Rates, base),
-					row.connections(), row.Rates, row.cpu)
-				if row.via == "postgres" {
-					base = row.Rates
-				}
-			}
+			printRows(chosen)
 		}
 	}
 	return nil
+}
+
+// printRows compares each row of Locus with the fastest driver of PostgreSQL in the same language.
+func printRows(rows []*tableRow) {
+	for _, row := range rows {
+		var base []float64
+		for _, peer := range rows {
+			sameLanguage := (peer.node == nil) == (row.node == nil)
+			if peer.onPostgres && !row.onPostgres && sameLanguage && load.Median(peer.Rates) > load.Median(base) {
+				base = peer.Rates
+			}
+		}
+		fmt.Fprintf(os.Stderr, "%-24s %12.0f %12s %11s  %6.0f  %4.0f + %4.0f\n",
+			row.Name, load.Median(row.Rates), load.Verdict(row.Rates, base),
+			row.connections(), row.Rates, row.clientCPU, row.serverCPU)
+	}
 }
 
 // maintain runs statements on PostgreSQL. It then vacuums and analyzes the given tables, or all if tables is empty, so
@@ -204,25 +222,41 @@ INSERT INTO seats SELECT %[2]d + i, '', 40, 'owner ' || mod(i, %[1]d / %[3]d) FR
 CREATE INDEX ON articles (author, id);
 CREATE INDEX ON seats (buyer, id) WHERE buyer IS NOT NULL`
 
-// query is the client of PostgreSQL. Each operation is one prepared statement.
+// listStatement and saleStatement each serve several workloads.
+const (
+	listStatement = "SELECT * FROM articles WHERE author = $1 ORDER BY id LIMIT 10"
+	saleStatement = `WITH sold AS (UPDATE seats SET buyer = $1 WHERE id = $2 AND buyer IS NULL RETURNING *),
+		sent AS (INSERT INTO mail (body) SELECT 'To ' || buyer || ': seat ' || id || ' is yours.' FROM sold)
+		SELECT * FROM sold`
+)
+
+// statements has each workload's statement, which all drivers of PostgreSQL prepare. For the sake of postgres.js, each
+// parameter occurs once, in the order of the numbers.
+var statements = map[string]string{
+	"get":     "SELECT * FROM articles WHERE id = $1",
+	"list":    listStatement,
+	"applist": listStatement,
+	"mine":    "SELECT id, price, buyer FROM seats WHERE buyer = $1 ORDER BY id",
+	"page":    "SELECT a.*, name FROM articles a JOIN authors ON authors.id = author ORDER BY a.id DESC LIMIT 20",
+	"reserve": saleStatement,
+	"sale":    saleStatement,
+	"tenants": saleStatement,
+}
+
+// query is the client of PostgreSQL in Go.
 func (r *tableRun) query(ctx context.Context, workload string, want []tableload.Record) error {
-	var rows pgx.Rows // CollectRows also returns the error of Query
+	var args []any
 	switch workload {
 	case "get":
-		rows, _ = r.pool.Query(ctx, "SELECT * FROM articles WHERE id = $1", want[0].ID)
+		args = []any{want[0].ID}
 	case "list", "applist":
-		rows, _ = r.pool.Query(ctx, "SELECT * FROM articles WHERE author = $1 ORDER BY id LIMIT 10", want[0].Author)
+		args = []any{want[0].Author}
 	case "mine":
-		rows, _ = r.pool.Query(ctx, "SELECT id, price, buyer FROM seats WHERE buyer = $1 ORDER BY id", want[0].Buyer)
-	case "page":
-		rows, _ = r.pool.Query(ctx,
-			"SELECT a.*, name FROM articles a JOIN authors ON authors.id = author ORDER BY a.id DESC LIMIT 20")
+		args = []any{want[0].Buyer}
 	case "reserve", "sale", "tenants":
-		rows, _ = r.pool.Query(ctx,
-			`WITH sold AS (UPDATE seats SET buyer = $2 WHERE id = $1 AND buyer IS NULL RETURNING *),
-			sent AS (INSERT INTO mail (body) SELECT 'To ' || buyer || ': seat ' || id || ' is yours.' FROM sold)
-			SELECT * FROM sold`, want[0].ID, want[0].Buyer)
+		args = []any{want[0].Buyer, want[0].ID}
 	}
+	rows, _ := r.pool.Query(ctx, statements[workload], args...) // CollectRows also returns the error of Query
 	got, err := pgx.CollectRows(rows, pgx.RowToStructByNameLax[tableload.Record])
 	return tableload.Check(want, got, err)
 }

@@ -26,7 +26,12 @@ type tableRow struct {
 	clients       int
 	drains        bool // a worker takes the mails
 	stock         *stock
-	cpu           []float64 // of the servers in each round, in microseconds per operation
+	onPostgres    bool
+	node          *nodeProcess // nil if the clients are goroutines
+	warm          bool         // Node.js has run the row before
+
+	// These are the CPU times of each round, in microseconds per operation.
+	clientCPU, serverCPU []float64
 }
 
 // stock numbers the operations on a table. A sale takes the seat with its number, so no seat is sold twice.
@@ -40,19 +45,29 @@ type stock struct {
 var errSoldOut = errors.New("the seats are sold out")
 
 func (r *tableRun) newRow(workload string, clients int, via string) *tableRow {
-	row := &tableRow{run: r, via: via, clients: clients, stock: new(stock)}
+	row := &tableRow{run: r, via: via, clients: clients, stock: new(stock), node: r.node[via]}
 	row.Name = fmt.Sprintf("%s/%d/%s", workload, clients, via)
 	row.Measure = row.measure
 	row.workload, row.drains = strings.CutSuffix(workload, "+worker")
-	if via != "go" {
+	switch via {
+	case "http":
 		row.Candidates = contest.Pooled(clients, 0)
+	case "postgres":
+		row.onPostgres = true
+		row.Candidates = contest.Pooled(clients, 0)
+	case "pg", "postgres.js":
+		// These drivers pipeline, so even one connection for all callers may be best.
+		row.onPostgres = true
+		for n := clients; n > 0; n /= 2 {
+			row.Candidates = append(row.Candidates, n)
+		}
 	}
 
 	// Rows that sell from the same table share its stock. PostgreSQL has one table of seats for all workloads.
 	if tableload.Sells(row.workload) {
 		table := row.workload
-		if via == "postgres" {
-			table = via
+		if row.onPostgres {
+			table = "postgres"
 		}
 		row.stock = cmp.Or(r.stocks[table], &stock{rate: 1000})
 		r.stocks[table] = row.stock
@@ -69,6 +84,10 @@ func (row *tableRow) connections() string {
 
 // measure runs a turn. If the seats do not last for its whole duration, it repeats the turn with more.
 func (row *tableRow) measure(ctx context.Context, t contest.Turn) (float64, error) {
+	if row.node != nil && !row.warm {
+		t.Warmup = 4 * row.run.plan.Warmup // V8 compiles the hot code
+		row.warm = true
+	}
 	rate, err := row.turn(ctx, t)
 	for errors.Is(err, errSoldOut) {
 		row.stock.rate *= 2
@@ -90,25 +109,35 @@ func (row *tableRow) turn(ctx context.Context, t contest.Turn) (float64, error) 
 	}
 
 	servers := row.run.locus.PIDs()
-	if row.via == "postgres" {
+	if row.onPostgres {
 		servers = row.run.postgres.PIDs
+	}
+	client := os.Getpid()
+	work := func(d time.Duration) (int, error) { return row.work(ctx, pool, d) }
+	if row.node != nil {
+		client = row.node.PID()
+		work = func(d time.Duration) (int, error) { return row.workInNode(t.Connections, d) }
 	}
 	if !t.Probe {
 		contest.AwaitQuiet(ctx, t.Duration, func() time.Duration {
 			return child.FamilyCPU(append(servers, os.Getpid())...)
 		})
 	}
-	if _, err := row.work(ctx, pool, t.Warmup); err != nil {
+	if _, err := work(t.Warmup); err != nil {
 		return 0, err
 	}
 
 	before := child.FamilyCPU(servers...)
+	clientBefore, _ := child.UsageOf(client) // zero if the system does not report it
 	begun := time.Now()
-	ops, err := row.work(ctx, pool, t.Duration)
+	ops, err := work(t.Duration)
 	rate := float64(ops) / time.Since(begun).Seconds()
 	if err == nil && !t.Probe {
 		used := child.FamilyCPU(servers...) - before
-		row.cpu = append(row.cpu, float64(used.Microseconds())/float64(ops))
+		row.serverCPU = append(row.serverCPU, float64(used.Microseconds())/float64(ops))
+		clientAfter, _ := child.UsageOf(client)
+		used = clientAfter.CPU - clientBefore.CPU
+		row.clientCPU = append(row.clientCPU, float64(used.Microseconds())/float64(ops))
 	}
 	return rate, err
 }
@@ -123,7 +152,7 @@ func (row *tableRow) restock(ctx context.Context, length time.Duration) (err err
 	from := s.seats
 	s.seats = max(from, int(s.issued.Load())+int(s.rate*length.Seconds())+4*row.clients)
 
-	if row.via == "postgres" {
+	if row.onPostgres {
 		sql := fmt.Sprintf("INSERT INTO seats SELECT i, 'hall ' || mod(i, 12), 40 FROM generate_series(%d, %d) i",
 			from, s.seats-1)
 		if row.drains {
@@ -140,8 +169,8 @@ func (row *tableRow) restock(ctx context.Context, length time.Duration) (err err
 }
 
 // connect returns a pool of n connections, which the clients take in turn. HTTP connections are spread over the nodes,
-// as those of many TypeScript clients are, so the pool has at least one for each node. The caller must call closeAll,
-// even after an error.
+// as a load balancer spreads them, so the pool has at least one for each node. The caller must call closeAll,
+// even after an error. The pool stays empty for Node.js, which has its own connections.
 func (row *tableRow) connect(n int) (pool chan tableload.Client, closeAll func(), err error) {
 	var conns []net.Conn
 	closeAll = func() {
@@ -158,7 +187,7 @@ func (row *tableRow) connect(n int) (pool chan tableload.Client, closeAll func()
 			pool <- r.query // the driver reuses its most recent connections, so the others stay idle
 		case "go":
 			pool <- tableload.FromGo(r.locus.DB)
-		default:
+		case "http":
 			conn, err := net.Dial("tcp", r.doors[i%len(r.doors)])
 			if err != nil {
 				return nil, closeAll, err

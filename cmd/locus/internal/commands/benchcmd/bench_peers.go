@@ -87,8 +87,8 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 
 func benchPeersTables(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "tables", Short: "Compare tables and TypeScript functions with PostgreSQL, by HTTP and from Go",
-		Long: `Measure rows named WORKLOAD/CLIENTS/VIA, with 64 clients and with one, via postgres, http and go. The workloads are:
+		Use: "tables", Short: "Compare tables and TypeScript functions with PostgreSQL, from Node.js and Go",
+		Long: `Measure rows named WORKLOAD/CLIENTS/VIA, with 64 clients and with one. The workloads are:
 
   sale, mine      the procedure reserve and the view mine of the README's app
   sale+worker     sale, while a worker takes the mails
@@ -98,8 +98,11 @@ func benchPeersTables(env *cli.Env) *cobra.Command {
   list, applist   ten records by an index, outside an app and in one
   page            a view of 20 records with their authors
 
-Short probes find the best number of connections for postgres and http. The rows of a workload then take turns, and a
-difference within the noise is called a tie. The command needs npm, and takes about 15 minutes.`,
+From Go, Locus is called via http and go, and compared with postgres. From one Node.js process, it is called via
+typescript, and compared with the faster of pg and postgres.js, for the workloads sale, mine, tenants and get.
+
+Short probes find the best number of connections for PostgreSQL and http. The rows of a workload then take turns, and a
+difference within the noise is called a tie. The command needs npm, and takes about 25 minutes.`,
 		Example: "  locus bench peers tables --rows '^(sale|mine)/64' --rtt 20ms", Args: cli.ExactArgs(0),
 	}
 	var rtt time.Duration
@@ -108,6 +111,7 @@ difference within the noise is called a tie. The command needs npm, and takes ab
 	findPostgres := postgresFlag(env, c)
 	duration := c.Flags().Duration("duration", 3*time.Second, "duration of each measurement")
 	rows := c.Flags().String("rows", "", "measure only the rows whose names match this regular expression")
+	typescript := c.Flags().String("typescript", "client/typescript", "directory of the TypeScript client's source")
 	helper := c.Flags().String("peers-bin", "", "path of the helper binary; default: built from the Locus checkout in the working directory")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if _, err := regexp.Compile(*rows); err != nil || *duration <= 0 || *rounds < 1 || env.JSON() {
@@ -116,13 +120,17 @@ difference within the noise is called a tie. The command needs npm, and takes ab
 		if err := cluster.ValidateRTT(rtt); err != nil {
 			return err
 		}
+		if _, err := os.Stat(*typescript); err != nil {
+			_, _ = fmt.Fprintln(env.Err, "Node.js is left out, because its client was not found; give --typescript")
+			*typescript = ""
+		}
 		postgres, missing := findPostgres()
-		locus, err := childBinary(helper)
+		locus, err := childBinary(helper, typescript)
 		if err = errors.Join(missing, err); err != nil {
 			return err
 		}
 		args := []string{
-			"tables", "--locus", locus, "--postgres", postgres, "--rows", *rows,
+			"tables", "--locus", locus, "--postgres", postgres, "--typescript", *typescript, "--rows", *rows,
 			"--duration", duration.String(), "--rounds", fmt.Sprint(*rounds), "--rtt", rtt.String(),
 		}
 		_, err = runHelper(cmd.Context(), children.Spec{Name: "tables", Path: *helper, Args: args}, env.Out)
