@@ -18,12 +18,22 @@
 //	                                      /manifest       all of it
 //
 // Guarantees: a backup counts only if it has a plan and a manifest. The manifest is written last and the plan deleted
-// first, so one that is being made, or was interrupted, is never taken for a complete one. Backups share no files. No
-// process replaces a file of another, because names of files have a random number. What is read is checked: sizes,
-// checksums, and that the records of each file lie where the manifest says.
+// first, so one that is being made, or was interrupted, is never taken for a complete one. No process replaces a file of
+// another, because names of files have a random number. What is read is checked: sizes, checksums, and that
+// the records of each file lie where the manifest says.
 //
 // It never reads the files of nodes: the data comes through the client, with its user's rights. It keeps no secrets in
 // names, errors or files.
+//
+// Full backups share no files. Sharing would save space, but deleting a backup would then require knowing all the
+// others, including those in progress.
+//
+// A continuous backup reads in rounds. A round reads every range up to one timestamp, so each segment is a consistent
+// cut, and a killed process needs no recovery. The price is a request to each range in each round. A restore sorts the
+// changes, because replaying them would write a hot key many times.
+//
+// A restore fills a new keyspace and renames it. Clients never see partial data, and a paused restore cannot overwrite
+// their later writes.
 //
 // docs/operations/backup.md describes the commands, and docs/internals/format.md the files. The rules stand in this
 // package's source, at the functions that enforce them, and say what goes wrong without each.

@@ -55,6 +55,15 @@
 // half-done change can be read from the range (a learner beside enough voters is a move) or from a record (a keyspace
 // marked as being created), so the next driver continues from there.
 //
+// # Reasons for its policies
+//
+//   - Hot ranges split only on nodes with above-average load. Requests to different ranges share no log entry, so
+//     elsewhere a split would only cost CPU time. The threshold sets the granularity of balancing, and is not a range's
+//     capacity.
+//   - The replication factor takes precedence over rules that are not strict. A replica in the wrong zone is safer than
+//     a missing one.
+//   - Decommissioned nodes are not listed. In a cluster of containers, they would soon outnumber the live ones.
+//
 // # The driver term
 //
 // Start reads the number of the last driver term (record id/office), writes the next number on condition that the

@@ -23,6 +23,10 @@ import (
 // Eraser removes from the files of one store what was deleted, overwritten or expired before a timestamp, the barrier.
 // The zero value is ready for Options.Eraser. It is safe for concurrent use.
 //
+// An erasure waits for the retention window, and covers everything up to its request. Covering only older data would
+// seldom be faster: expired records and kept results are deleted late, and the engine keeps those versions for a window
+// too.
+//
 // An erasure is a chain of steps. Each step schedules the next, or itself again if it has to wait:
 //
 //  1. survey searches the store for leftovers, until it finds a sequence that has none. A leftover is a record that is

@@ -23,6 +23,9 @@ import (
 // Leaseholders delete the records that have expired. Package sweep decides when. A task reads its candidates outside of
 // the sequencer, so that the sequencer does not wait for the disk. The sequencer then checks each one again.
 //
+// The expiry index is in memory. An index on disk would double the writes for a put with a TTL, and require a read on
+// every overwrite. The cost is an occasional scan for keys that are not in the index.
+//
 // Rule C10: Sweeps delete all expired records and nothing else.
 // A sweep is a separate entry that deletes expired records, from cluster version 7 onwards. It deletes a key only if
 // the current record, in the overlay or the engine, has expired at the entry's timestamp and no transaction has locked

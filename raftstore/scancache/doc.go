@@ -5,6 +5,10 @@
 // holds. One block serves every reader within these bounds. Scans of clients don't use the cache, because their batches
 // have the keyspace's id in the keys.
 //
+// Results and columns are cached per cell of about 1 MiB. Any write would invalidate the result of a whole query, and
+// smaller units would make a query pay for more dictionaries. A module declares its columns in its manifest, because an
+// older node rejects an unknown line there, but would ignore an unknown export and pass the wrong kind of batch.
+//
 // # The protocol
 //
 //	applier: engine commits batches -> Applied(batches) -> their sequences become visible

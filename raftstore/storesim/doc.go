@@ -17,8 +17,22 @@
 //
 // The same seed gives the same run as long as the code is the same, including the labels of events, which are hashed.
 //
-// Campaign runs many seeds on several goroutines; `locus sim` is its command line. docs/internals/testing.md lists the faults,
-// and mutations_test.go the deliberate bugs that the checks must find.
+// Campaign runs many seeds on several goroutines; `locus sim` is its command line. mutations_test.go lists the
+// deliberate bugs that the checks must find.
 //
 // Start reading at run.go.
+//
+// # Faults
+//
+//   - Network: lost, duplicated and reordered messages; delays of up to 10 s; symmetric and asymmetric partitions.
+//   - Crashes: of one store or all, including between a write and its sync. Some unsynced data survives, torn at sector
+//     boundaries.
+//   - Disks: EIO and ENOSPC in any operation, slow syncs, bit flips in old log segments and snapshot files, lost disks.
+//   - Clocks: drift of up to 2.4%, skew of up to 480 ms, and one clock at a time jumping by an hour.
+//   - Pauses: a store freezes for up to 8 s while its messages queue up.
+//   - Load: slow workers of each kind, dropped proposals, and continual splits, moves and lease transfers.
+//   - Protocol steps: faults are aimed at each step of a merge, and at a store right after its part of a commit.
+//
+// Every error must be explained by a fault. Porcupine's search is limited by steps rather than time, and a search that
+// does not finish counts as a failure.
 package storesim

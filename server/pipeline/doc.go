@@ -22,6 +22,13 @@
 // The list of outputs is not stored: each output records its input, so a new coordinator asks the nodes. Readers of the
 // final rows reserve no memory, because a slow client would otherwise block all other pipelines.
 //
+// Shuffles are sort-based. One mechanism serves grouping, ordering, joins and writing to keyspaces. Partitions are
+// chosen from samples, so their number needs no configuration. --where is not pushed down into a joined source, because
+// that would require a planner, and would change the result of a left join.
+//
+// Any error fails a query job instead of pausing it. Its input cannot change, and a new version of its function would
+// produce rows that are inconsistent with those already written.
+//
 // # Guarantees
 //
 //   - Each record and each row counts once (rule H1, stage.go), and a job writes each row once (rule H6, rows.go).

@@ -14,6 +14,9 @@ import (
 
 // Windowing says which group a record belongs to and what its time is, and aggregates records part by part. Window jobs use it.
 // It is not safe for concurrent use.
+//
+// A string and a number that print the same form one window group. Result keys that distinguished them would be
+// impractical to type.
 type Windowing struct {
 	// Aggregates is the argument for WindowTotals. If there are declared types, an additional first item has them.
 	Aggregates []string

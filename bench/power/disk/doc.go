@@ -20,4 +20,10 @@
 //
 // It does not model disks that acknowledge a sync without making it, failing reads, the space of names and of old
 // versions of pages, and corrupted bits.
+//
+// It allocates space for mapped pages at writeback, whereas a full ext4 or XFS sends SIGBUS when the page is touched.
+// TestFilledByOthers covers this on a real file system.
+//
+// TestBadgerPowerLoss would not notice if engine.Sync covered only the active memtable's log, because a rotated log is
+// flushed within milliseconds.
 package disk

@@ -23,6 +23,10 @@
 //     store that missed the commit, when a newer epoch proves that it is left over (rule M11). These rules are in
 //     merge_apply.go.
 //
+// Only idle ranges merge. A store applies two logs in no common order, so reading across recent writes of both ranges
+// would need a separate apply sequence for each part of the span. Each store promises a merge with a checkpoint, which
+// lengthens the freeze by an engine sync, but means that recovery never has to order the replay of two logs.
+//
 // # What the commit does with the state of a range
 //
 //   - Data, tasks, messages, receipts, windows and the outcomes of transactions belong to keys, and stay in place.

@@ -28,6 +28,11 @@
 //     snapshot (rule B5, raftstore/eval_batch.go), and after a merge (rule M7, Table.Absorb).
 //   - The result of a bulk write says which of its records were written (rule B7, raftstore/eval_extra.go).
 //
+// A session expires with the deadlines of its commands, because with a long idle timeout, short-lived clients would
+// fill the table. A client's share shrinks as the table fills, because a fixed quota is too small for one import or too
+// large for many. A client has a separate session for each range, so that an unavailable range cannot stop the others
+// from discarding results.
+//
 // Rule I7: No command takes effect twice.
 // This holds however often the command is retried, duplicated or delayed. Rules B1 to B5 preserve it.
 //

@@ -14,5 +14,9 @@
 // about. The package never writes to a cluster and never holds more than one record, plus one counter for each distinct
 // prefix that "seq" counts under (at most MaxPrefixes).
 //
+// Imports infer types per column, and never guess an encoding. Inferring per value would turn the IDs 7d12 and 3e10
+// into a string and a number. Legacy encodings accept almost any bytes, so a wrong guess would go unnoticed. Keys come
+// from a template, because anything that needs an expression language takes about ten lines of Go.
+//
 // Start reading at Open, then recordReader and Template.
 package importer
