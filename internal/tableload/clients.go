@@ -63,7 +63,7 @@ func FromGo(db *client.DB) Client {
 	}
 }
 
-// ByHTTP returns a Client that sends the TypeScript client's requests on one connection. To cost as little as
+// ByHTTP returns a Client that sends plain HTTP requests on one connection. To cost as little as
 // PostgreSQL's driver, it uses no http.Client, and looks for the text of the answer instead of parsing the response.
 func ByHTTP(conn net.Conn) Client {
 	in := bufio.NewReader(conn)
@@ -101,8 +101,7 @@ func request(workload string, r Record, until time.Time) []byte {
 	case "key":
 		return fmt.Appendf(nil, "GET /v1/kv/default?key=%d"+protocol+"\r\n", r.ID)
 	case "get":
-		path = "/v1/txn"
-		body = fmt.Sprintf(`{"then":[{"op":"table.get","table":"articles","key":[%d]}]}`, r.ID)
+		return fmt.Appendf(nil, "GET /v1/tables/articles/record?key=%d"+protocol+"\r\n", r.ID)
 	case "list", "applist":
 		return fmt.Appendf(nil, "GET /v1/tables/%s/records?index=by-author&limit=10&equal=%d"+protocol+"\r\n",
 			tables.Of(listed[workload]).Name(), r.Author)
