@@ -288,11 +288,16 @@ func TestTransactOnANodeBypassesTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newQueueScript(t)
 		local := &rawclient.Local{Store: 1, Clock: func() uint64 { return 0 }}
-		local.Do = func(_ context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
-			var resp *locuspb.Response
-			s.locked(func() { resp, _ = s.serve(1, req) })
-			resp.Id = req.Id
-			done(resp)
+		local.Open = func(
+			ctx context.Context, _ string, deliver func(*locuspb.Response),
+		) (context.Context, rawclient.Send, error) {
+			return ctx, func(req *locuspb.Request, _ rawclient.Caller) bool {
+				var resp *locuspb.Response
+				s.locked(func() { resp, _ = s.serve(1, req) })
+				resp.Id = req.Id
+				deliver(resp)
+				return true
+			}, nil
 		}
 		o := s.db.o
 		rawclient.Of(new(DB)).SetLocal(&o, local)

@@ -13,8 +13,9 @@ import (
 
 // openDoors opens the door for Redis's protocol.
 //
-// The doors' clients are like any other: they reach this node by its address, and the others by what this one says. With
-// TLS they have the node's certificate, but each names the user for whom it acts, and has only that user's permissions.
+// The doors' clients are like any other: they ask this node by its address, and learn the others from it. With TLS they
+// have the node's certificate, but each names the user for whom it acts, and has only that user's permissions. Only
+// their Batch streams to this node bypass the network (openStream).
 func (n *node) openDoors(context.Context) error {
 	if n.redis == nil {
 		return nil

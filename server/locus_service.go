@@ -55,9 +55,12 @@ func (s *locusService) Batch(stream grpc.BidiStreamingServer[locuspb.BatchReques
 	if s.n.guard.FromNode(stream.Context()) {
 		from = dispatch.FromNode
 	}
-	return s.n.dispatcher.Serve(stream, from, func(ctx context.Context, next authorize.Executor) authorize.Executor {
-		return s.n.checker.Requests(ctx, activity.Requests(ctx, next))
-	})
+	return s.n.dispatcher.Serve(stream, from, s.n.guardStream)
+}
+
+// guardStream is the dispatch.Guard of all Batch streams.
+func (n *node) guardStream(ctx context.Context, next authorize.Executor) authorize.Executor {
+	return n.checker.Requests(ctx, activity.Requests(ctx, next))
 }
 
 func (s *locusService) Subscribe(req *locuspb.SubscribeRequest, stream grpc.ServerStreamingServer[locuspb.SubscribeResponse]) error {

@@ -12,6 +12,9 @@
 // sender of a link puts all requests that have queued up since its last frame into the next one, and never delays a
 // frame to collect more. The receiver hands the responses of a frame to the core under one lock, and wakes the callers.
 //
+// The links of a client inside a node reach that node without a connection (local.go). A caller that awaits its
+// requests passes them to the node itself, and finds the responses ready if the node had nothing to wait for.
+//
 // Conns has one gRPC connection for each address. If a node's advertised address can't be reached or falls silent,
 // it tunnels the connection, with its TLS, through one of the configured addresses until a direct connection works.
 //

@@ -208,6 +208,15 @@ func (c *Core) Cancel(now Instant, id OpID, cause error) {
 	c.settle()
 }
 
+// TagOf returns Op.Tag of the operation that has sent a request, or nil if the operation is done.
+func (c *Core) TagOf(requestID uint64) any {
+	id, _ := splitRequestID(requestID)
+	if o := c.ops[id]; o != nil {
+		return o.tag
+	}
+	return nil
+}
+
 // Close ends all operations with the given cause. The Core still accepts operations, so the driver has to stop
 // submitting them.
 func (c *Core) Close(now Instant, cause error) {

@@ -199,6 +199,7 @@ func (c *Caller) IsFrontend() bool { return c.frontend }
 // Rule U12: A frontend acts as its user.
 // A frontend authenticates its caller, and then uses a client that presents the node's certificate together with the
 // user's name. Its requests therefore pass the same check as all others. The name counts only with a node certificate.
+// A stream to the frontend's own node has no connection, but presents the same credentials.
 //
 // Without it: the frontend's certificate is an administrator (rule U7), and so is everybody with curl.
 //

@@ -22,7 +22,8 @@ var errChanged = &api.UnavailableError{Reason: "the user's permissions have chan
 // Without it: a request for changes that is already waiting returns writes made after the revocation.
 //
 // Tests: in internal/suites/permissions, TestU10RevocationEndsWatches, TestU10RevocationEndsWaitingRequests,
-// TestU10ClientsGoOnWithNewTokens, TestU10StreamsEndWhenTokensExpire, TestU10ConnectionsEndWithTheirCertificates.
+// TestU10ClientsGoOnWithNewTokens, TestU10StreamsEndWhenTokensExpire, TestU10ConnectionsEndWithTheirCertificates; in
+// server, TestU10RevocationEndsTheStreamsOfADoor, TestU10ADoorRepeatsAWriteOnItsNextStream.
 type watch struct {
 	caller *Caller
 	user   *policy.User // the most that the caller was allowed so far; nil before the first review

@@ -48,7 +48,7 @@ const (
 // which they are ready. A frame holds the answers that became ready while the previous frame was being sent.
 type batchStream struct {
 	d      *Dispatcher
-	stream locuspb.Locus_BatchServer
+	stream locuspb.Locus_BatchServer // nil for a local stream, which uses neither wake nor mu.done
 	from   Origin
 	// execute is dispatch, behind the check of the caller's permissions.
 	execute authorize.Executor
@@ -71,12 +71,10 @@ type batchStream struct {
 	}
 }
 
-// answered is an answer that waits to be sent, and the weight that its request occupies until then.
+// answered is an answer that waits to be sent, and what it occupies until then.
 type answered struct {
 	response *locuspb.Response
-	weight   int64
-	slot     slot
-	page     int64 // bytes that it has in pages
+	occupied
 }
 
 // slot says what bounds the number of requests of a kind.
@@ -104,12 +102,10 @@ type Guard func(ctx context.Context, next authorize.Executor) authorize.Executor
 // answered, or until the stream breaks.
 func (d *Dispatcher) Serve(stream locuspb.Locus_BatchServer, from Origin, guard Guard) error {
 	b := newBatchStream(d, stream, from)
-	b.watches = d.shares.watchBytes.Open(d.shares.claimant(stream.Context()))
+	ctx, cancel := context.WithCancel(stream.Context())
+	ctx = b.open(ctx, guard)
 	defer b.watches.Close()
-	b.execute = guard(stream.Context(), b.dispatch)
-	ctx, cancel := context.WithCancel(b.stream.Context())
 	defer cancel()
-	ctx = context.WithValue(ctx, streamEndKey{}, ctx.Done())
 	sent := make(chan error, 1)
 	go func() {
 		err := b.send(ctx)
@@ -126,6 +122,13 @@ func (d *Dispatcher) Serve(stream locuspb.Locus_BatchServer, from Origin, guard 
 		return serr
 	}
 	return err
+}
+
+// open prepares a stream that ends with ctx, and returns the context of its requests. The caller must close b.watches.
+func (b *batchStream) open(ctx context.Context, guard Guard) context.Context {
+	b.watches = b.d.shares.watchBytes.Open(b.d.shares.claimant(ctx))
+	b.execute = guard(ctx, b.dispatch)
+	return context.WithValue(ctx, streamEndKey{}, ctx.Done())
 }
 
 type streamEndKey struct{}
@@ -150,39 +153,50 @@ func (b *batchStream) receive(ctx context.Context) error {
 		b.received.Store(int64(b.d.c.Tracker.Now()))
 		b.cork(true)
 		for _, req := range frame.Requests {
-			if inner := req.GetKeyed(); message.TakesIdempotency(inner) {
-				req.Op = inner.Op
-			}
-			weight := weightOf(req)
-			slot := b.slotOf(req)
-			if slot == slotRequest {
-				if err := b.admit(ctx, b.requests, 1); err != nil {
-					return err
-				}
-			}
-			if err := b.admit(ctx, b.bytes, weight); err != nil {
+			used, err := b.enter(ctx, req)
+			if err != nil {
 				return err
-			}
-			done := func(resp *locuspb.Response) { b.answer(answered{response: resp, weight: weight, slot: slot}) }
-			if err := cmp.Or(checkSize(req, weight), b.d.checkIdempotency(req)); err != nil {
-				resp := kvclient.ErrorResponse(err)
-				resp.Id = req.Id
-				done(resp)
-				continue
-			}
-			if clockErr != nil {
-				resp := kvclient.ErrorResponse(clockErr)
-				resp.Id = req.Id
-				done(resp)
-				continue
 			}
 			if arrived == 0 && req.GetGet() != nil {
 				arrived = boottime.Now() // for all gets of the frame
 			}
-			b.execute(ctx, req, arrived, done)
+			b.start(ctx, req, used, clockErr, arrived, func(resp *locuspb.Response) { b.answer(resp, used) })
 		}
 		b.cork(false)
 	}
+}
+
+// enter unwraps a request with an idempotency key, and waits until the stream has room for it or ctx ends.
+func (b *batchStream) enter(ctx context.Context, req *locuspb.Request) (used occupied, err error) {
+	if inner := req.GetKeyed(); message.TakesIdempotency(inner) {
+		req.Op = inner.Op
+	}
+	weight, slot := weightOf(req), b.slotOf(req)
+	if slot == slotRequest {
+		if err := b.admit(ctx, b.requests, 1); err != nil {
+			return used, err
+		}
+	}
+	used.slots[slot] = 1
+	if err = b.admit(ctx, b.bytes, weight); err != nil {
+		b.release(used)
+	}
+	used.weight = weight
+	return used, err
+}
+
+// start checks a request that has entered the stream, and executes it. refusal is the fault of its frame, or nil.
+func (b *batchStream) start(
+	ctx context.Context, req *locuspb.Request, used occupied, refusal error, arrived time.Duration,
+	done func(*locuspb.Response),
+) {
+	if err := cmp.Or(checkSize(req, used.weight), b.d.checkIdempotency(req), refusal); err != nil {
+		resp := kvclient.ErrorResponse(err)
+		resp.Id = req.Id
+		done(resp)
+		return
+	}
+	b.execute(ctx, req, arrived, done)
 }
 
 func (b *batchStream) dispatch(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
@@ -309,13 +323,13 @@ func responseSize(resp *locuspb.Response) int {
 }
 
 // answer queues an answer, which occupies its slot and its weight until it is sent.
-func (b *batchStream) answer(a answered) {
-	if a.slot == slotNone {
-		a.page = int64(a.response.SizeVT())
-		b.pages.unsent(a.page)
+func (b *batchStream) answer(resp *locuspb.Response, used occupied) {
+	if used.slots[slotNone] > 0 {
+		used.pages = int64(resp.SizeVT())
+		b.pages.unsent(used.pages)
 	}
 	b.mu.Lock()
-	b.mu.done = append(b.mu.done, a)
+	b.mu.done = append(b.mu.done, answered{resp, used})
 	corked := b.mu.corked
 	b.mu.Unlock()
 	if !corked {
@@ -345,7 +359,7 @@ func (b *batchStream) send(ctx context.Context) error {
 	}
 }
 
-// occupied is what the answers of a frame occupy until they are sent.
+// occupied is what a request, or the requests of a frame of answers, occupy until the answers are sent.
 type occupied struct {
 	slots         [slots]int64
 	weight, pages int64
@@ -368,7 +382,7 @@ func (b *batchStream) take() (responses []*locuspb.Response, used occupied) {
 	defer b.mu.Unlock()
 	bytes := 0
 	for _, a := range b.mu.done {
-		size := int(a.page)
+		size := int(a.pages)
 		if size == 0 {
 			size = responseSize(a.response)
 		}
@@ -381,8 +395,10 @@ func (b *batchStream) take() (responses []*locuspb.Response, used occupied) {
 		}
 		bytes += size
 		responses = append(responses, a.response)
-		used.weight, used.pages = used.weight+a.weight, used.pages+a.page
-		used.slots[a.slot]++
+		used.weight, used.pages = used.weight+a.weight, used.pages+a.pages
+		for slot, n := range a.slots {
+			used.slots[slot] += n
+		}
 	}
 	if b.mu.done = b.mu.done[len(responses):]; len(b.mu.done) == 0 {
 		b.mu.done = nil

@@ -1,7 +1,8 @@
 // Package dispatch takes the requests for keys from a node's callers to its store.
 //
-//	Batch stream ─▶ Serve ─▶ Guard (permissions) ─┐
-//	the node itself ─▶ Do ────────────────────────┴─▶ dispatch ─▶ admit ─▶ Store, or Procedures
+//	Batch stream ─▶ Serve ─┐
+//	a door ─▶ OpenLocal ───┴─▶ Guard (permissions) ─┐
+//	the node itself ─▶ Do ──────────────────────────┴─▶ dispatch ─▶ admit ─▶ Store, or Procedures
 //
 // A Dispatcher checks everything that needs no range: that the keyspace exists and the caller may use it, that the keys
 // of a write are in one group and within the limits, and that a command has a session. It also resolves and compiles

@@ -24,9 +24,11 @@ type queue struct {
 	mu     sync.Mutex
 	filled sync.Cond // uses mu
 	// users has the backlogs that are not empty, and turns has them in the order of their next rounds.
-	users  map[string]*backlog
-	turns  list.List
-	total  int64
+	users map[string]*backlog
+	turns list.List
+	total int64
+	// free is the number of idle workers, less those whose places are lent to callers.
+	free   int
 	closed bool
 }
 
@@ -94,6 +96,30 @@ func (q *queue) close() (left []*call) {
 	return left
 }
 
+// borrow takes the place of an idle worker for one call, and reports whether it could. It fails while any call waits,
+// so no more views run than there are workers, and no user loses a turn. The caller must call giveBack.
+func (q *queue) borrow() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.free == 0 || q.needsWorker() {
+		return false
+	}
+	q.free--
+	return true
+}
+
+func (q *queue) giveBack() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.free++
+	if q.needsWorker() {
+		q.filled.Signal()
+	}
+}
+
+// needsWorker reports whether an idle worker has to begin a round, or to end. REQUIRES: mu is held.
+func (q *queue) needsWorker() bool { return q.total > 0 || q.closed }
+
 // take removes the oldest call of a backlog. REQUIRES: mu is held, and the backlog has a call.
 func (q *queue) take(b *backlog) *call {
 	c := b.calls[0]
@@ -121,15 +147,18 @@ type round struct {
 	until time.Time
 }
 
-// beginRound waits for a call, and begins a round of the next user. It returns false once the queue is closed.
+// beginRound waits for a call, and begins a round of the next user. It returns false once the queue is closed,
+// and the worker's place is not lent.
 func (q *queue) beginRound() (round, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.total == 0 {
-		if q.closed {
-			return round{}, false
-		}
+	q.free++
+	for q.free == 0 || !q.needsWorker() {
 		q.filled.Wait()
+	}
+	q.free--
+	if q.closed {
+		return round{}, false
 	}
 
 	b := q.turns.Front().Value.(*backlog)

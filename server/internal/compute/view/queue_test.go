@@ -111,3 +111,66 @@ func TestCloseEndsIdleWorkers(t *testing.T) {
 		workers.Wait() // fake time reports a deadlock if they go on waiting
 	})
 }
+
+// idleWorker starts a worker that waits for a call. The channel gets the user of each call that it runs, and is closed
+// when the worker ends.
+func idleWorker(q *queue) <-chan string {
+	ran := make(chan string, 8)
+	go func() {
+		defer close(ran)
+		for round, open := q.beginRound(); open; round, open = q.beginRound() {
+			for c := round.next(); c != nil; c = round.next() {
+				time.Sleep(c.took)
+				ran <- c.q.Caller
+			}
+		}
+	}()
+	synctest.Wait()
+	return ran
+}
+
+func TestCallersRunNoMoreViewsThanThereAreWorkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue()
+		ran := idleWorker(q)
+		require.True(t, q.borrow())
+		require.False(t, q.borrow())
+
+		pushCalls(t, q, 1, "ann", time.Millisecond)
+		time.Sleep(time.Second)
+		require.Empty(t, ran, "the worker's place is lent")
+
+		q.giveBack()
+		require.False(t, q.borrow(), "a caller neither overtakes a waiting call, nor runs beside it")
+		require.Equal(t, "ann", <-ran)
+		synctest.Wait()
+		require.True(t, q.borrow())
+		q.giveBack()
+		q.close()
+	})
+}
+
+// The node closes its engine once the workers have ended.
+func TestAWorkerEndsOnlyAfterTheCallerInItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue()
+		lent, other := idleWorker(q), idleWorker(q)
+		require.True(t, q.borrow())
+		q.close()
+		synctest.Wait()
+		require.False(t, q.borrow())
+
+		select {
+		case <-lent:
+			lent = other
+		case <-other:
+		}
+		select {
+		case <-lent:
+			t.Fatal("all workers have ended while a view runs")
+		default:
+		}
+		q.giveBack()
+		<-lent
+	})
+}

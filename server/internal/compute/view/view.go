@@ -3,7 +3,7 @@
 // A call takes the first of three paths on which it can finish. All give the same outcome (rule T29).
 //
 //  1. On a worker of its range's leaseholder, it runs to its end on the latest state of that range, with the limits of a
-//     procedure at home (worker.go, queue.go).
+//     procedure at home (worker.go, queue.go). A caller in this process may take the place of an idle worker.
 //  2. On a goroutine of its own, it runs on that state with the full limits of a view. Native views begin here.
 //  3. On that goroutine, it reads at a fresh timestamp, through a client inside the node (snapshot.go).
 //
@@ -20,6 +20,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -70,8 +71,8 @@ func New(c procedure.Config, s *raftstore.Store, p *kvclient.Peers) *Runner {
 	return r
 }
 
-// Start begins an admitted request for the view f: a call without a key, or that of a procedure. It does not wait for the
-// view, and calls done once.
+// Start begins an admitted request for the view f: a call without a key, or that of a procedure. It calls done once,
+// and never waits. If the caller lends its goroutine, Start may run the view on it, within the limits of a worker.
 func (r *Runner) Start(
 	ctx context.Context, req *locuspb.Request, f functions.Function, tracked *tracing.Request, done func(*locuspb.Response),
 ) {
@@ -142,9 +143,12 @@ type call struct {
 	// These are for the try on a worker.
 	habit     *procedure.Habit
 	confirmed raftstore.Confirmed
-	onWorker  bool              // the worker is running the view
-	leftHome  bool              // the view has read outside its range there
-	response  *locuspb.Response // waits for the end of the round
+	// halfway is set by the first of two events: leadership is confirmed, and raftstore.Confirm returns. The goroutine
+	// of the second goes on with the call.
+	halfway  atomic.Bool
+	onWorker bool              // the worker is running the view
+	leftHome bool              // the view has read outside its range there
+	response *locuspb.Response // waits for the end of the round
 }
 
 // newCall checks a request, and finds its home.
@@ -205,6 +209,9 @@ func growStack(i int) byte {
 func (c *call) runAlone(read observer) *locuspb.Response {
 	ctx, cancel := context.WithDeadline(c.ctx, c.deadline)
 	defer cancel()
+	if caller := rawclient.CallerOf(ctx).Context; caller != nil {
+		defer context.AfterFunc(caller, cancel)()
+	}
 
 	// The dispatcher has not checked this for subscriptions and calls without a key.
 	if _, err := c.r.c.Functions.CheckRestored(ctx, c.function, true); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
@@ -39,11 +40,37 @@ func (c *call) tryWorker() bool {
 			return
 		}
 		c.confirmed = home
-		if err := c.r.queue.push(c); err != nil {
-			c.done(kvclient.ErrorResponse(err))
+		if c.halfway.Swap(true) {
+			c.enqueue()
 		}
 	})
+	switch {
+	case !c.halfway.Swap(true): // the callback goes on with the call
+	case rawclient.CallerOf(c.ctx).Lends && c.r.queue.borrow():
+		c.runHere()
+	default:
+		c.enqueue()
+	}
 	return true
+}
+
+func (c *call) enqueue() {
+	if err := c.r.queue.push(c); err != nil {
+		c.done(kvclient.ErrorResponse(err))
+	}
+}
+
+// runHere runs a call on the goroutine of its caller, which has borrowed the place of a worker.
+func (c *call) runHere() {
+	defer c.r.queue.giveBack()
+	var w worker
+	resp := w.run(c)
+	w.unpin()
+	if resp == nil {
+		go c.continueAlone()
+		return
+	}
+	c.done(c.redact(resp))
 }
 
 // worker runs views to their end, one after another. Its stack is already large enough, and the instance that it has

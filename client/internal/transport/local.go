@@ -1,0 +1,113 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"slices"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
+)
+
+// serveLocal opens a stream to the node in this process, and passes the queued requests to it. Most requests bypass the
+// queue (see handover).
+func (l *link) serveLocal(ctx context.Context, local *rawclient.Local) (err error) {
+	d, token := l.node.d, ""
+	if get := d.o.Conns.o.Token; get != nil {
+		if token, err = get(ctx); err != nil {
+			return err
+		}
+	}
+	ctx, send, err := local.Open(ctx, token, func(resp *locuspb.Response) {
+		d.delivered(&locuspb.BatchResponse{Clock: local.Clock(), Responses: []*locuspb.Response{resp}})
+	})
+	if err != nil {
+		return err
+	}
+
+	// Invariant: local is nil before the link's end is reported, so the report covers all requests that were handed
+	// over.
+	l.setLocal(send)
+	defer l.setLocal(nil)
+
+	_ = l.send(ctx, func(frame *locuspb.BatchRequest) error { // it fails only when ctx has ended
+		for _, req := range frame.Requests {
+			d.mu.Lock()
+			caller := d.contextOf(req)
+			d.mu.Unlock()
+			send(req, rawclient.Caller{Context: caller})
+		}
+		return nil
+	})
+	return context.Cause(ctx)
+}
+
+func (l *link) setLocal(send rawclient.Send) {
+	l.node.d.mu.Lock()
+	defer l.node.d.mu.Unlock()
+	l.local = send
+}
+
+// contextOf returns the context with which a request is awaited, or nil. REQUIRES: d.mu is held.
+func (d *Driver) contextOf(req *locuspb.Request) context.Context {
+	if w, ok := d.core.TagOf(req.Id).(*waiter); ok {
+		return w.ctx
+	}
+	return nil
+}
+
+// handover is a request that the goroutine of an event passes to the node in this process by itself. If the node can
+// respond at once, the operation ends without a switch of goroutines.
+type handover struct {
+	link   *link
+	send   rawclient.Send
+	req    *locuspb.Request
+	caller context.Context
+}
+
+// maxHandovers bounds the work that keeps a caller from noticing the end of its context. A table's row takes two
+// requests, and for many more a switch of goroutines does not matter.
+const maxHandovers = 16
+
+// takeLocal removes the requests of e that are for open local streams. It leaves those that would overtake queued ones,
+// such as the release of a reservation on the same key. REQUIRES: d.mu is held.
+func (d *Driver) takeLocal(e *clientcore.Effects) (taken []handover) {
+	if d.o.Local == nil || len(e.Sends) > maxHandovers {
+		return nil
+	}
+	e.Sends = slices.DeleteFunc(e.Sends, func(s clientcore.Send) bool {
+		p := d.peers[s.Store]
+		if p == nil {
+			return false
+		}
+		l := p.links[p.streamFor(s.Request)]
+		if l == nil || l.local == nil || l.waiting.Load() > 0 {
+			return false
+		}
+		s.OnLink(l.id)
+		taken = append(taken, handover{l, l.local, s.Request, d.contextOf(s.Request)})
+		return true
+	})
+	return taken
+}
+
+// perform passes the request to the node. If the stream is full, the link's goroutine waits for room instead.
+func (h handover) perform() {
+	defer crashOnPanic()
+	sent := h.send(h.req, rawclient.Caller{Context: h.caller, Lends: true})
+	if !sent && h.link.enqueue(h.req) {
+		h.link.flush()
+	}
+}
+
+// crashOnPanic ends the process if the node has panicked on a caller's goroutine. net/http would recover from the
+// panic, and the node would go on with a broken invariant.
+func crashOnPanic() {
+	if p := recover(); p != nil {
+		report := fmt.Sprintf("%v\n\n%s", p, debug.Stack())
+		go panic(report)
+		select {}
+	}
+}
