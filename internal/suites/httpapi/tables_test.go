@@ -5,6 +5,7 @@ package httpapi
 import (
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -48,6 +49,11 @@ func testTables(t *testing.T, node *testNode, path string) {
 	lines := node.ask(t, node.HTTPAddr(), "PUT"+path+"/records", "{\"hall\":\"c\",\"n\":1}\n{\"hall\":\"c\",\"n\":2}\n", "Content-Type: application/x-ndjson")
 	require.Equal(t, http.StatusNoContent, lines.code, lines.body)
 	has(200, "GET"+path+"/record?index=by-code&key=a%26b&key=%3Cx%3E", "", first)
+	has(200, "GET"+path+"/record?key_json="+url.QueryEscape(`["a&b",1]`), "", first)
+	has(400, "GET"+path+"/record?key_json=[7,1]", "", `the field \"hall\" must be a string`)
+	has(400, "GET"+path+"/record?key_json=[null,1]", "", `the field \"hall\" cannot be null`)
+	has(400, "GET"+path+"/record?key_json=7", "", "key_json must be a JSON array")
+	has(400, "GET"+path+"/record?key_json=[1]&key=c", "", "cannot be combined with key")
 
 	has(200, "PATCH"+path+"/record?key=c&key=2", `{"price":5}`, `{"hall":"c","n":2,"price":5}`)
 	has(200, "PATCH"+path+"/record?key=c&key=1", `{"roles":{"a":1}}`, `"roles":{"a":1}`)

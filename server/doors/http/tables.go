@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -121,6 +122,21 @@ func (p *parameters) all(name string) (values []any) {
 	}
 	delete(p.values, name)
 	return values
+}
+
+// fieldValues takes the values of the fields of a key or an index. They are either texts in a repeated parameter, or a
+// JSON array under the name with _json, which can tell null from "null" and 7 from "7".
+func (p *parameters) fieldValues(name string) []any {
+	texts := p.all(name)
+	array, given := p.text(name + "_json")
+	if !given {
+		return texts
+	}
+	var values []json.RawMessage
+	if json.Unmarshal([]byte(array), &values) != nil || texts != nil {
+		p.fail("%s_json must be a JSON array, and cannot be combined with %[1]s", name)
+	}
+	return lists.Map(values, func(value json.RawMessage) any { return value })
 }
 
 func listTables(db *client.DB, w http.ResponseWriter, r *http.Request) error {
@@ -255,7 +271,7 @@ func selectionOf(p *parameters) tables.Query {
 		return nil
 	}
 	q := tables.Query{
-		Equal: p.all("equal"), From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before"),
+		Equal: p.fieldValues("equal"), From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before"),
 		Reverse: p.flag("reverse"), Limit: p.count("limit"),
 	}
 	if text, given := p.text("offset"); given {
@@ -263,13 +279,6 @@ func selectionOf(p *parameters) tables.Query {
 		if q.Offset, err = strconv.Atoi(text); err != nil {
 			p.fail("offset=%q is not an integer", text)
 		}
-	}
-	if text, given := p.text("equal_json"); given {
-		var values []json.RawMessage
-		if json.Unmarshal([]byte(text), &values) != nil || q.Equal != nil {
-			p.fail("equal_json must be a JSON array, and cannot be combined with equal")
-		}
-		q.Equal = lists.Map(values, func(value json.RawMessage) any { return value })
 	}
 	q.Index, _ = p.text("index")
 	q.Cursor, _ = p.text("cursor")
@@ -289,12 +298,12 @@ func listRecords(ctx context.Context, r tableRequest, q tables.Query, at client.
 
 func lookupOf(p *parameters) tables.Query {
 	index, _ := p.text("index")
-	return tables.Query{Index: index, Equal: p.all("key")}
+	return tables.Query{Index: index, Equal: p.fieldValues("key")}
 }
 
 func getRecord(ctx context.Context, r tableRequest, q tables.Query, at client.Timestamp) (any, error) {
 	record, err := tableclient.GetAt(ctx, r.db, at, r.table, q.Index, q.Equal)
-	return json.RawMessage(record), err
+	return encoded(slices.Clip(record)), err // writeJSON appends, and the record may share its array
 }
 
 func writeRecords(op string) tableOperation {

@@ -161,6 +161,7 @@ class Nodes:
     def __init__(self, urls: list[str]) -> None:
         self.failed_at = dict.fromkeys(random.sample(urls, len(urls)), -math.inf)
         self.keys = AutomaticKeys()
+        self.record_refused_until = -math.inf  # Until then, tables read a record by a transaction.
 
     def best(self) -> str:
         return min(self.failed_at, key=self.failed_at.__getitem__)

@@ -9,8 +9,9 @@ from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, cast
 from .. import _wire as wire
 from .._json import is_null
 from .._models import Index, Page
-from .._retry import Request
+from .._retry import Request, is_temporary, now
 from .._wire import Duration, Fields
+from ..errors import LocusError
 from ..tuples import Element
 from .keyspace import Source
 
@@ -19,6 +20,7 @@ Values = Element | Sequence[Element]
 """The values of the fields of a key or an index. A single value needs no tuple."""
 
 _SCAN_PAGE = 500  # records
+_MAX_URL = 2000  # bytes in the path and query that read a record; some proxies refuse a query of more than 2,048
 
 
 class Bounds(TypedDict, total=False):
@@ -125,6 +127,27 @@ class Records(ReadRecords[R]):
 
 class Table(Source, Records[R]):
     """JSON records with a primary key and secondary indexes."""
+
+    def get(self, key: Values, *, index: str | None = None) -> R | None:
+        """Returns the record with a primary key, or with these values in a unique index, or None."""
+        key, nodes = _values(key), self._transport.pool.nodes
+        params = {"key_json": wire.dumps(key).decode(), "index": index}
+        request = Request("GET", wire.path("tables", self.name, "record"), params)
+        if now() < nodes.record_refused_until or len(request.path + wire.query_string(params)) > _MAX_URL:
+            return super().get(key, index=index)
+
+        try:
+            return cast(R, (self._transport.send(request)).json())
+        except LocusError as error:
+            if error.code == "record_not_found":
+                return None
+            if is_temporary(error):
+                raise
+
+        # If a transaction fails too, the call is at fault. Otherwise the route is: earlier releases refuse key_json.
+        record = super().get(key, index=index)
+        nodes.record_refused_until = now() + 60
+        return record
 
     def create(
         self,
