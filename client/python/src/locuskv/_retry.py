@@ -15,6 +15,7 @@ import httpx
 
 from . import errors
 from ._config import header_text
+from ._hints import Hints, Home
 from ._json import loads
 from ._wire import Fields
 from .errors import AuthError, LocusError, OutcomeUnknownError, UnavailableError
@@ -62,6 +63,7 @@ class Request:
     urgent: bool = False  # A renewal must not wait for other requests.
     wanted: Callable[[], bool] = lambda: True  # whether another attempt is still of use
     needs_key: bool = False  # It gets an automatic idempotency key when it is sent.
+    home: Home = ()  # The first attempt goes to its leaseholder.
 
     def once(self, key: str | None = None) -> Self:
         """Marks the request as a write, which takes effect once however often it is sent."""
@@ -161,6 +163,7 @@ class Nodes:
     def __init__(self, urls: list[str]) -> None:
         self.failed_at = dict.fromkeys(random.sample(urls, len(urls)), -math.inf)
         self.keys = AutomaticKeys()
+        self.hints = Hints(urls)
         self.record_refused_until = -math.inf  # Until then, tables read a record by a transaction.
 
     def best(self) -> str:
@@ -226,6 +229,7 @@ class Attempts:
         node_failed = error.status not in (409, 429)  # Any node would report a conflict or the user's rate limit.
         if node_failed:
             self._nodes.failed_at[url] = now()
+            self._nodes.hints.stores[url] = None  # No hint leads there until it has answered again.
         if error.code == "timeout":  # The request may just need more time.
             self._limit = min(self._limit * 2, self._max_limit)
         pause = 0 if node_failed and not tried_all else failure.retry_after + backoff(self._failures)

@@ -2,14 +2,16 @@
 
 import copy
 import warnings
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from typing import Any, Self, TypeVar, overload
+from urllib.parse import unquote
 
 from .. import _config as config
 from .. import _tasks as runtime
 from .. import _wire as wire
+from .._hints import home_of
 from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
 from ..errors import LocusError
@@ -68,6 +70,7 @@ class AsyncLocus:
         self._transport = AsyncTransport(pool, timeouts)
         self._lines = Lines()
         self._read_only: set[str] = set()  # the functions of which a node has said that they cannot write
+        self._partition_fields: dict[str, str] = {}  # for each function, where its argument names the partition
 
     async def __aenter__(self) -> Self:
         return self
@@ -162,12 +165,19 @@ class AsyncLocus:
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
+        may_write = keyspace or ":" in function
+        if field := self._partition_fields.get(function):
+            partition = _field_of(argument, field)
+        if may_write:
+            request.home = home_of(keyspace or function, key or home or partition)
+
         reply = None if idempotency_key else await self._call_as_read(function, request)
         if reply is None:
-            may_write = keyspace or ":" in function
             reply = await self._transport.send(request.once(idempotency_key) if may_write else request)
             if "Locus-Read-Only" in reply.headers:
                 self._read_only.add(function)
+        if field := reply.headers.get("Locus-Partition-Field"):
+            self._partition_fields[function] = unquote(field)
         return reply.body if isinstance(argument, bytes) else reply.json()
 
     async def _call_as_read(self, function: str, request: Request) -> Reply | None:
@@ -242,6 +252,12 @@ class AsyncLocus:
                     yield wire.loads(line)
         finally:
             await stream.disconnect()
+
+
+def _field_of(value: object, path: str) -> Any:
+    for name in path.split("."):
+        value = value.get(name) if isinstance(value, Mapping) else None
+    return value
 
 
 def _request(verb: str, function: str, argument: object, **params: object) -> Request:

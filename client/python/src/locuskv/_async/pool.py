@@ -9,6 +9,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -16,8 +17,11 @@ import httpx
 
 from .. import _tasks as runtime
 from .. import _wire as wire
+from .._hints import Home
 from .._retry import Failure, Limits, Nodes, Request, now
 from ..errors import LocusError
+
+_PROBE_LIMIT = 5  # seconds
 
 
 @dataclass
@@ -74,6 +78,28 @@ class AsyncPool:
                 # The shutdown method of a TLS socket would remove the TLS layer from under the reader.
                 with socket.fromfd(connection.fileno(), connection.family, connection.type) as plain:
                     plain.shutdown(socket.SHUT_RDWR)
+
+    def learn(self, exchange: "AsyncExchange", home: Home) -> None:
+        """Reads the hints of a successful response.
+
+        If the leaseholder's URL is unknown, the search runs in the background, so that no call waits for a dead URL.
+        """
+        hints = self.nodes.hints
+        hints.learn(exchange.url, home, exchange.headers)
+        if home and (leaseholder := exchange.headers.get("Locus-Leaseholder")):
+            for url in hints.to_probe(leaseholder, now()):
+                runtime.Task(partial(self._probe, url))  # Closing the pool interrupts it.
+
+    async def ask(self, url: str, request: Request, limit: float) -> "AsyncExchange":
+        """Makes a single attempt at a short request, and discards the body of the response."""
+        async with aclosing(AsyncExchange(self, url)) as exchange:
+            await exchange.begin(request, Limits(limit, limit))
+            await exchange.read_all(now() + limit)
+        return exchange
+
+    async def _probe(self, url: str) -> None:
+        with suppress(Failure):  # Any user may send this request, and it has no effect.
+            self.learn(await self.ask(url, Request("POST", "/v1/request-id"), _PROBE_LIMIT), ())
 
     def before_closing(self) -> dict[Callable[[], Any], bool]:
         """Returns the functions that the pool removes and calls while it can still send their requests."""
@@ -181,9 +207,7 @@ class AsyncExchange:
         """Interrupts a long request if its node is frozen. Any response shows that it is not."""
         while not await runtime.wait(ended, limit):
             try:
-                async with aclosing(AsyncExchange(self._pool, self.url)) as check:
-                    await check.begin(Request("GET", "/healthz"), Limits(limit, limit))
-                    await check.read_all(now() + limit)
+                await self._pool.ask(self.url, Request("GET", "/healthz"), limit)
             except Failure as failure:
                 if failure.error.code == "timeout":
                     self._frozen = True

@@ -3,14 +3,16 @@
 
 import copy
 import warnings
-from collections.abc import Iterator, Callable, Sequence
+from collections.abc import Iterator, Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from typing import Any, Self, TypeVar, overload
+from urllib.parse import unquote
 
 from .. import _config as config
 from .. import _threads as runtime
 from .. import _wire as wire
+from .._hints import home_of
 from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
 from ..errors import LocusError
@@ -69,6 +71,7 @@ class Locus:
         self._transport = Transport(pool, timeouts)
         self._lines = Lines()
         self._read_only: set[str] = set()  # the functions of which a node has said that they cannot write
+        self._partition_fields: dict[str, str] = {}  # for each function, where its argument names the partition
 
     def __enter__(self) -> Self:
         return self
@@ -163,12 +166,19 @@ class Locus:
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
+        may_write = keyspace or ":" in function
+        if field := self._partition_fields.get(function):
+            partition = _field_of(argument, field)
+        if may_write:
+            request.home = home_of(keyspace or function, key or home or partition)
+
         reply = None if idempotency_key else self._call_as_read(function, request)
         if reply is None:
-            may_write = keyspace or ":" in function
             reply = self._transport.send(request.once(idempotency_key) if may_write else request)
             if "Locus-Read-Only" in reply.headers:
                 self._read_only.add(function)
+        if field := reply.headers.get("Locus-Partition-Field"):
+            self._partition_fields[function] = unquote(field)
         return reply.body if isinstance(argument, bytes) else reply.json()
 
     def _call_as_read(self, function: str, request: Request) -> Reply | None:
@@ -243,6 +253,12 @@ class Locus:
                     yield wire.loads(line)
         finally:
             stream.disconnect()
+
+
+def _field_of(value: object, path: str) -> Any:
+    for name in path.split("."):
+        value = value.get(name) if isinstance(value, Mapping) else None
+    return value
 
 
 def _request(verb: str, function: str, argument: object, **params: object) -> Request:

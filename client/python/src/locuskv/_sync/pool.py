@@ -10,6 +10,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Iterator, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -17,8 +18,11 @@ import httpx
 
 from .. import _threads as runtime
 from .. import _wire as wire
+from .._hints import Home
 from .._retry import Failure, Limits, Nodes, Request, now
 from ..errors import LocusError
+
+_PROBE_LIMIT = 5  # seconds
 
 
 @dataclass
@@ -75,6 +79,28 @@ class Pool:
                 # The shutdown method of a TLS socket would remove the TLS layer from under the reader.
                 with socket.fromfd(connection.fileno(), connection.family, connection.type) as plain:
                     plain.shutdown(socket.SHUT_RDWR)
+
+    def learn(self, exchange: "Exchange", home: Home) -> None:
+        """Reads the hints of a successful response.
+
+        If the leaseholder's URL is unknown, the search runs in the background, so that no call waits for a dead URL.
+        """
+        hints = self.nodes.hints
+        hints.learn(exchange.url, home, exchange.headers)
+        if home and (leaseholder := exchange.headers.get("Locus-Leaseholder")):
+            for url in hints.to_probe(leaseholder, now()):
+                runtime.Task(partial(self._probe, url))  # Closing the pool interrupts it.
+
+    def ask(self, url: str, request: Request, limit: float) -> "Exchange":
+        """Makes a single attempt at a short request, and discards the body of the response."""
+        with closing(Exchange(self, url)) as exchange:
+            exchange.begin(request, Limits(limit, limit))
+            exchange.read_all(now() + limit)
+        return exchange
+
+    def _probe(self, url: str) -> None:
+        with suppress(Failure):  # Any user may send this request, and it has no effect.
+            self.learn(self.ask(url, Request("POST", "/v1/request-id"), _PROBE_LIMIT), ())
 
     def before_closing(self) -> dict[Callable[[], Any], bool]:
         """Returns the functions that the pool removes and calls while it can still send their requests."""
@@ -182,9 +208,7 @@ class Exchange:
         """Interrupts a long request if its node is frozen. Any response shows that it is not."""
         while not runtime.wait(ended, limit):
             try:
-                with closing(Exchange(self._pool, self.url)) as check:
-                    check.begin(Request("GET", "/healthz"), Limits(limit, limit))
-                    check.read_all(now() + limit)
+                self._pool.ask(self.url, Request("GET", "/healthz"), limit)
             except Failure as failure:
                 if failure.error.code == "timeout":
                     self._frozen = True

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Iterable, Mapping, Sequence
 from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import _wire as wire
+from .._hints import home_of
 from .._json import is_null
 from .._models import Index, Page
 from .._retry import Request, is_temporary, now
@@ -132,7 +133,7 @@ class Table(Source, Records[R]):
         """Returns the record with a primary key, or with these values in a unique index, or None."""
         key, nodes = _values(key), self._transport.pool.nodes
         params = {"key_json": wire.dumps(key).decode(), "index": index}
-        request = Request("GET", wire.path("tables", self.name, "record"), params)
+        request = Request("GET", wire.path("tables", self.name, "record"), params, home=home_of(self.name, *key))
         if now() < nodes.record_refused_until or len(request.path + wire.query_string(params)) > _MAX_URL:
             return super().get(key, index=index)
 
@@ -191,6 +192,8 @@ class Table(Source, Records[R]):
         many = verb in ("get_many", "count")  # Writers could starve a transaction that reads many records.
         path, body = ("view", {"reads": operations, "final": True}) if many else ("txn", {"then": operations})
         request = Request("POST", wire.path(path), body=wire.dumps(body))
+        if arguments and not many:
+            request.home = home_of(self.name, *arguments[0].get("key", ()))
         reply = self._transport.send(request if many or verb == "get" else request.once(idempotency_key))
         return reply.json()["results"]
 

@@ -49,14 +49,17 @@ class Transport:
         if needs_slot and not runtime.acquire(slots, self.timeouts.total):
             attempts.give_up(UnavailableError("the client had max_requests other requests in progress", "timeout"))
         try:
+            url = self.pool.nodes.hints.url_of(request.home)
             while True:
                 try:
-                    with closing(Exchange(self.pool)) as exchange:
+                    with closing(Exchange(self.pool, url)) as exchange:
                         exchange.begin(request, attempts.begin())
                         body = exchange.read_all(attempts.deadline + request.wait)
                         self.pool.nodes.keys.learn(exchange.headers, exchange.began)
+                        self.pool.learn(exchange, request.home)
                         return Reply(exchange.headers, body, exchange.began)
                 except Failure as failure:
+                    url = None  # Only the first attempt follows a hint.
                     pause = attempts.pause_after(exchange.url, failure)
                     logger.info("repeating %s %s: %s", request.method, request.path, failure.error)
                 runtime.wait(self.pool.closed, pause)
