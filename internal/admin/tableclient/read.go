@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -33,10 +34,20 @@ func Get(
 	return row, Explain(t, err)
 }
 
-// GetAt returns the JSON of the row that Get finds.
+// GetAt returns the JSON of the row that Get finds. A lookup in an index of a colocated table or of one partition takes
+// one request, because it needs no Row.
 func GetAt(
 	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any,
 ) ([]byte, error) {
+	if index != tables.Primary {
+		record := ListAtHome(ctx, db, at, t, tables.Query{Index: index, Equal: values, Limit: txops.Lookup})
+		if string(record) == "null" {
+			return nil, t.Errorf(tables.ErrNotFound, "the index %q has no such values", index)
+		} else if record != nil {
+			return record, nil
+		}
+	}
+
 	row, err := Get(ctx, db, at, t, index, values)
 	if err != nil {
 		return nil, err

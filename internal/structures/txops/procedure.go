@@ -3,6 +3,7 @@ package txops
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
@@ -28,6 +29,10 @@ func DoList(tx txn.Tx, list []byte) ([]byte, error) {
 
 // ListView is the name of the built-in view that runs ListInGroup.
 const ListView = "locus.list"
+
+// Lookup, as the limit of a query for ListInGroup, asks for the record that Table.GetBy finds in place of a page. The
+// result is null if there is none. Nodes of earlier releases refuse a negative limit.
+const Lookup = -1
 
 // EncodeList returns the operation table.list for a query without an offset.
 func EncodeList(table string, q tables.Query) ([]byte, error) {
@@ -59,12 +64,28 @@ func ListInGroup(r txn.Reader, home, text []byte) ([]byte, error) {
 	}
 
 	q := o.query()
-	page, err := List(r, t, q)
-	if err != nil {
+	result, err := resultOf(r, t, q)
+	if err != nil || !bytes.Equal(t.HomeOf(q), home) { // resultOf has just read the definition
 		return nil, err
 	}
-	if page.Warning != "" || !bytes.Equal(t.HomeOf(q), home) { // List has just read the definition
-		return nil, nil
+	return result, nil
+}
+
+// resultOf returns the JSON of a lookup or of a page, or nil for a page with a warning.
+func resultOf(r txn.Reader, t *tables.Table, q tables.Query) ([]byte, error) {
+	if q.Limit == Lookup {
+		row, err := t.GetBy(r, q.Index, q.Equal)
+		if errors.Is(err, tables.ErrNotFound) {
+			return []byte("null"), nil
+		} else if err != nil {
+			return nil, err
+		}
+		return row.JSON, nil
+	}
+
+	page, err := List(r, t, q)
+	if err != nil || page.Warning != "" {
+		return nil, err
 	}
 	return page.JSON(), nil
 }

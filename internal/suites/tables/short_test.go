@@ -97,6 +97,12 @@ func TestRoundTripsOfReads(t *testing.T) {
 				require.ErrorIs(t, err, want)
 			})
 		}
+		lookUp := func(want error, values ...any) int {
+			return trips(func() {
+				_, err := tableclient.GetAt(ctx, c.DB, 0, seats, "by-code", values)
+				require.ErrorIs(t, err, want)
+			})
+		}
 		atHome := func(from *tables.Table, q tables.Query) int {
 			return trips(func() { require.NotNil(t, tableclient.ListAtHome(ctx, c.DB, 0, from, q)) })
 		}
@@ -108,6 +114,8 @@ func TestRoundTripsOfReads(t *testing.T) {
 		assert.Equal(t, 1, get(seats, "", tables.ErrNotFound, "acme", 9))
 		assert.Equal(t, 1, get(near, "", tables.ErrNotFound, 9))
 		assert.Equal(t, 4, get(seats, "by-code", nil, "acme", "A"))
+		assert.Equal(t, 1, lookUp(nil, "acme", "A"))
+		assert.Equal(t, 1, lookUp(tables.ErrNotFound, "acme", "B"))
 		assert.Equal(t, 4, trips(func() { readPage(t, c.DB, ranks, byRank, undisturbed) }))
 		assert.Equal(t, 1, atHome(near, byRank))
 		assert.Equal(t, 1, atHome(seats, tables.Query{Index: "by-code", Equal: []any{"acme"}}))
@@ -176,6 +184,22 @@ func TestOutdatedDefinitions(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The leaseholder must check that an index is unique, because the caller's definition may be outdated.
+func TestALookupUsesTheCurrentIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const unique = `{"colocated":true,"key":["id:integer"],"indexes":[{"name":"by-rank","fields":["rank:integer"],"unique":true}]}`
+		db, earlier := locustest.New(t).DB, locustest.New(t).DB
+		ranks := createFromSpec(t, db, "box:ranks", strings.Replace(unique, `,"unique":true`, "", 1))
+		putRecord(t, db, "box:ranks", `{"id":1,"rank":7}`)
+		createFromSpec(t, earlier, "box:ranks", unique)
+		putRecord(t, earlier, "box:ranks", `{"id":2,"rank":7}`)
+
+		require.Equal(t, `{"id":2,"rank":7}`, string(must(tableclient.GetAt(ctx, earlier, 0, ranks, "by-rank", []any{7}))))
+		_, err := tableclient.GetAt(ctx, db, 0, ranks, "by-rank", []any{7})
+		require.ErrorContains(t, err, "a lookup needs a unique index")
+	})
 }
 
 func TestTheCacheGrantsNothing(t *testing.T) {

@@ -3,6 +3,7 @@
 package tables
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -23,10 +24,16 @@ import (
 // Each transaction moves a unique value to the next record and deletes the previous one, while ranges split. A reader must
 // always find it, and never in a record before one that was acknowledged or seen. Then the table idles, and expires.
 func TestAUniqueValueMoves(t *testing.T) {
+	t.Run("plain", func(t *testing.T) { moveUniqueValue(t, "ranks", false) })
+	t.Run("colocated", func(t *testing.T) { moveUniqueValue(t, "box:ranks", true) })
+}
+
+func moveUniqueValue(t *testing.T, name string, colocated bool) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(3))
-		ranks := createFromSpec(t, c.DB, "ranks", `{"key":["id:integer"],"ttl":"15m","indexes":[{"name":"by-rank","fields":["rank:integer"],"unique":true}]}`)
-		putRecord(t, c.DB, "ranks", `{"id":0,"rank":1}`)
+		ranks := createFromSpec(t, c.DB, name, fmt.Sprintf(`{"key":["id:integer"],"ttl":"15m","colocated":%t,
+			"indexes":[{"name":"by-rank","fields":["rank:integer"],"unique":true}]}`, colocated))
+		putRecord(t, c.DB, name, `{"id":0,"rank":1}`)
 		for i, n := range c.Nodes {
 			c.ClientLink(n).Delay(time.Duration(1+3*i) * time.Millisecond)
 		}
@@ -36,11 +43,13 @@ func TestAUniqueValueMoves(t *testing.T) {
 		for i := range 4 {
 			readers.Go(func() {
 				for least := int64(0); least < moves; least = known.Load() {
-					row, err := tableclient.Get(ctx, c.DB, 0, ranks, "by-rank", []any{1})
-					if !assert.NoError(t, err) || !assert.GreaterOrEqual(t, row.Key()[0], least) {
+					var row struct{ ID int64 }
+					record, err := tableclient.GetAt(ctx, c.DB, 0, ranks, "by-rank", []any{1})
+					err = errors.Join(err, json.Unmarshal(record, &row))
+					if !assert.NoError(t, err) || !assert.GreaterOrEqual(t, row.ID, least) {
 						return
 					}
-					known.CompareAndSwap(least, row.Key()[0].(int64))
+					known.CompareAndSwap(least, row.ID)
 					time.Sleep(time.Duration(i) * time.Millisecond)
 				}
 			})
@@ -50,7 +59,7 @@ func TestAUniqueValueMoves(t *testing.T) {
 				return errors.Join(ranks.Delete(tx, []any{id - 1}), ranks.Put(tx, must(ranks.NewRow(fmt.Appendf(nil, `{"id":%d,"rank":1}`, id)))))
 			}))
 			known.Store(id)
-			if id%20 == 0 {
+			if id%20 == 0 && !colocated {
 				must(c.DB.Keyspace("ranks").Split(ctx, tuple.MustPack(id)))
 			}
 		}
