@@ -118,7 +118,7 @@ func (f *frontends) testRoutes(t *testing.T) {
 		return string(code)
 	}
 	receipt, id := `"receipt":"`+strings.Repeat("0", 48)+`"`, `"id":"`+strings.Repeat("0", 32)+`"`
-	absent := regexp.MustCompile(`"code":"(not_owner|dead_letter_not_found|locked|lock_not_held)"`) // which shows the permission too
+	absent := regexp.MustCompile(`"code":"(not_owner|dead_letter_not_found|locked|lock_not_held|upgrade_required)"`) // which shows the permission too
 	var listed []string
 	for _, r := range []struct{ route, request, allowed string }{
 		{"GET /v1/kv/{keyspace}", "GET /v1/kv/default?key=k", readers},
@@ -127,6 +127,7 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"PUT /v1/kv/{keyspace}", "PUT /v1/kv/default?key=h&ttl=1h", writers},
 		{"DELETE /v1/kv/{keyspace}", "DELETE /v1/kv/default?key=h", writers},
 		{"POST /v1/request-id", "POST /v1/request-id", everyUser},
+		{"GET /v1/socket", "GET /v1/socket", everyUser},
 		{"POST /v1/call/{function}", "POST /v1/call/peek?keyspace=default&key=k", executors},
 		{"GET /v1/subscribe/{function}", "GET /v1/subscribe/live", executors},
 		{"POST /v1/subscribe/{function}", "POST /v1/subscribe/live?keyspace=default&home=k", executors},
