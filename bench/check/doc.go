@@ -24,6 +24,7 @@
 //   - Transfers between accounts keep their sum in every snapshot, scan and read-only transaction (accounts.go).
 //   - Transactions that append to lists are strictly serializable, together with gets and snapshots (lists.go). That
 //     includes HTTP callbacks, writes that are repeated with an idempotency key, and an app's functions (routes.go).
+//     Most HTTP requests go over WebSockets, which the check cuts at random.
 //   - No lease is acquired while it is held, and every view shows exactly the unexpired ones (leases.go).
 //   - A queue loses and invents no job, and effects that commit with an acknowledgement happen exactly once.
 //   - No write that is fenced by a lock commits after one with a greater token.

@@ -36,6 +36,7 @@ func (t *transactions) connectHTTP(ctx context.Context) error {
 	}
 
 	if t.http, err = httpclient.New(l.clientOptions(), urls); err == nil {
+		t.http.UseSockets()
 		context.AfterFunc(l.ctx, t.http.Close)
 	}
 	return err

@@ -41,6 +41,10 @@ type RouteCounts struct {
 	HTTPAppViews      int64 `json:"http_app_views"`
 	// RepeatedKeys counts the idempotency keys with which a write was sent more than once.
 	RepeatedKeys int64 `json:"repeated_keys"`
+	// Of the requests of all HTTP routes, SocketAnswers counts those that were answered on a WebSocket, and SocketCuts
+	// those that were waiting for their answer when the check cut their socket.
+	SocketAnswers int64 `json:"socket_answers"`
+	SocketCuts    int64 `json:"socket_cuts"`
 	// NoHTTP and NoApp say why those routes were left out.
 	NoHTTP string `json:"no_http,omitempty"`
 	NoApp  string `json:"no_app,omitempty"`

@@ -177,6 +177,9 @@ func (l *Load) Transactions() TransactionCounts {
 	defer t.mu.Unlock()
 	c := t.mu.counts
 	c.UnavailableMS = c.Unavailable.Milliseconds()
+	if t.http != nil {
+		c.Routes.SocketAnswers, c.Routes.SocketCuts = t.http.SocketCounts()
+	}
 	if t.queue != nil {
 		c.Jobs, c.JobsDone = t.queue.acknowledged.Load(), t.queue.completed.Load()
 	}

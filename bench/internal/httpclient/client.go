@@ -1,5 +1,5 @@
 // Package httpclient sends the requests of the TypeScript and Python clients to the HTTP API, for "locus check". Unlike
-// them, it changes the node with every request, and can repeat a write on purpose.
+// them, it changes the node with every request, and can repeat a write and cut a WebSocket on purpose.
 //
 // Start with Client.Write, and with Callback.
 package httpclient
@@ -31,10 +31,20 @@ type Client struct {
 	token func(context.Context) (string, error) // may be nil
 	turn  atomic.Uint32                         // chooses the first node of a request
 	date  atomic.Int64                          // the Date header of the latest response, in Unix milliseconds
+
+	sockets       []atomic.Pointer[socket] // for each URL; nil without UseSockets
+	answered, cut atomic.Int64             // as in SocketCounts
 }
 
-// Close closes the idle connections.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+// Close closes the sockets and the idle connections.
+func (c *Client) Close() {
+	for i := range c.sockets {
+		if s := c.sockets[i].Load(); s != nil {
+			s.end(nil)
+		}
+	}
+	c.http.CloseIdleConnections()
+}
 
 // request is a POST request. key is its idempotency key, which is empty for a read.
 type request struct {
@@ -72,8 +82,8 @@ func (c *Client) send(ctx context.Context, node int, r request, timeout time.Dur
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	url := c.urls[node%len(c.urls)] + r.path
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(r.body))
+	node %= len(c.urls)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.urls[node]+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return answer{err: err}
 	}
@@ -89,6 +99,9 @@ func (c *Client) send(ctx context.Context, node int, r request, timeout time.Dur
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 
+	if s := c.chooseSocket(ctx, node, req.Header); s != nil {
+		return c.sendOn(ctx, s, r, req.Header)
+	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return answer{err: err}

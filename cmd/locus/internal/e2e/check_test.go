@@ -50,6 +50,7 @@ func TestCheck(t *testing.T) {
 	require.Positive(t, min(x.Transfers, x.Sums, x.Appends, x.ListReads, x.Procedures), "%+v", x)
 	r := x.Routes
 	require.Positive(t, min(r.HTTPCallbacks, r.RepeatedKeys, r.AppProcedures+r.HTTPAppProcedures, r.AppViews+r.HTTPAppViews), "%+v", r)
+	require.Positive(t, min(r.SocketAnswers, r.SocketCuts), "%+v", r)
 	require.Contains(t, locus(t, nil, "check", "history", saved).out, "nothing wrong")
 	require.Contains(t, p.err.String(), "To check yours, add --existing-cluster")
 	require.Positive(t, min(s.Backups.Restores, s.Backups.Records, s.Backups.Effects), "%+v", s.Backups)

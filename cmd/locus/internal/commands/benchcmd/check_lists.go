@@ -26,5 +26,7 @@ func printLists(w io.Writer, c check.TransactionCounts) {
 	} else {
 		fmt.Fprintf(w, "lists by HTTP  %s transaction callbacks, %s views; %s idempotency keys repeated\n",
 			output.Count(r.HTTPCallbacks), output.Count(r.HTTPViews), output.Count(r.RepeatedKeys))
+		fmt.Fprintf(w, "sockets        %s of the HTTP requests answered on WebSockets, %s interrupted by cuts\n",
+			output.Count(r.SocketAnswers), output.Count(r.SocketCuts))
 	}
 }
