@@ -31,7 +31,9 @@ type testCase struct {
 	MutualTLS bool `json:"mutual_tls"`
 	// Kills is set if the case kills a node. It then runs alone.
 	Kills bool
-	Steps []step
+	// ChoosesNode is set if the case requires the client to choose the node of a request.
+	ChoosesNode bool `json:"chooses_node"`
+	Steps       []step
 }
 
 // step is a request to the driver, or one of these operations of the runner:
@@ -40,6 +42,8 @@ type testCase struct {
 //	fault      adds a fault to the proxies; see the type fault
 //	heal       ends all faults
 //	deliver    passes on the requests that faults have delayed
+//	lease      moves the lease of "tenant" in the app spread to "store", or else to any other store
+//	receivers  returns the stores whose nodes have received calls of functions since the last such step
 //	repeat     runs Steps "count" times
 //	parallel   runs each of Steps at the same time, "count" times if that is given
 //	value      returns "value"
@@ -88,7 +92,10 @@ type execution struct {
 
 var keyspaces atomic.Int64
 
-func (c testCase) run(t *testing.T, n *nodes, command []string) {
+func (c testCase) run(t *testing.T, n *nodes, s setup) {
+	if c.ChoosesNode && !s.choosesNodes() {
+		t.Skip("the client does not choose the node")
+	}
 	ctx, fail := context.WithCancelCause(patiently(t))
 	defer fail(nil)
 	ks := fmt.Sprint("case", keyspaces.Add(1))
@@ -99,14 +106,17 @@ func (c testCase) run(t *testing.T, n *nodes, command []string) {
 		defer n.restart(t)
 	}
 	e := &execution{nodes: n, counters: &counters{}, fail: fail}
-	e.proxies = startProxies(t, n, c.MutualTLS, e.counters)
-	e.driver = startDriver(t, command, fail)
+	e.proxies = startProxies(t, n, s, c.MutualTLS, e.counters)
+	e.driver = startDriver(t, s.command, fail)
 	e.connect = object{"urls": e.proxies.urls, "token": n.admin, "ca": "${certs}/ca.pem", "timeout": 120_000, "attempt_timeout": 30_000}
 	maps.Copy(e.connect, c.Connect)
 
 	steps := append([]step{{request: object{"op": "connect", "as": "db"}}}, c.Steps...)
 	require.NoError(t, e.steps(ctx, steps, variables{"ks": ks, "certs": n.certs, "reader": n.reader, "on": "db"}), c.About)
 	require.NoError(t, cmp.Or(context.Cause(ctx), e.proxies.heal()), c.About)
+	if s.sockets {
+		require.NoError(t, e.proxies.usage.checkSockets())
+	}
 }
 
 // errLeft skips the remaining steps of a callback that has returned or thrown.
@@ -165,7 +175,15 @@ func (e *execution) take(ctx context.Context, s step, v variables) (any, error) 
 			body, _ = json.Marshal(args["body"]) // it was decoded from JSON
 		}
 		return e.nodes.ask(ctx, fmt.Sprint(args["request"]), string(body))
+	case "lease":
+		return nil, e.nodes.moveLease(ctx, fmt.Sprint(args["tenant"]), integer(args["store"]))
+	case "receivers":
+		return e.proxies.usage.receivers(), nil
 	case "fault":
+		// An earlier fault may have cost the client its socket, and this one is also meant for a request on a socket.
+		if err := e.awaitSocket(ctx, "db", v); err != nil {
+			return nil, err
+		}
 		return nil, e.proxies.add(args)
 	case "heal":
 		return nil, e.proxies.heal()
@@ -186,7 +204,15 @@ func (e *execution) take(ctx context.Context, s step, v variables) (any, error) 
 	case "await":
 		return number(e.counters.await(ctx, name, count)), context.Cause(ctx)
 	case "connect":
-		return e.call(ctx, s, e.connect, v)
+		if _, err := e.call(ctx, s, e.connect, v); err != nil {
+			return nil, err
+		}
+		err := e.awaitSocket(ctx, args["as"], v)
+		if args["as"] != "db" && errors.As(err, new(clientError)) {
+			e.proxies.usage.excuse() // the case has made a client that the cluster does not accept
+			return nil, nil
+		}
+		return nil, err
 	case "return", "throw", "rethrow":
 		_, err := e.call(ctx, s, object{"on": "${callback}"}, v)
 		if err == nil {
@@ -197,6 +223,23 @@ func (e *execution) take(ctx context.Context, s step, v variables) (any, error) 
 		return e.call(ctx, s, object{"on": "${on}", "keyspace": "${ks}"}, v)
 	}
 	return e.call(ctx, s, object{"on": "${on}"}, v)
+}
+
+// awaitSocket lets a client read a key until it does so on a socket, if the proxies pass sockets on.
+func (e *execution) awaitSocket(ctx context.Context, client any, v variables) error {
+	key := fmt.Sprint(probeKey, e.counters.add(probeKey, 1))
+	for e.proxies.sockets {
+		if _, err := e.take(ctx, step{request: object{"op": "get", "on": client, "key": key}}, v); err != nil {
+			return err
+		}
+		if e.proxies.usage.probed(key) {
+			break
+		}
+		if !pause(ctx) {
+			return fmt.Errorf("the client does not use a socket: %w", context.Cause(ctx))
+		}
+	}
+	return nil
 }
 
 func (e *execution) parallel(ctx context.Context, steps []step, count int, v variables) error {

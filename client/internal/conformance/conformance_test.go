@@ -39,39 +39,58 @@ func installed(t *testing.T, path string) string {
 	return filepath.Join(dir, path)
 }
 
-func driverCommands(t *testing.T) map[string][]string {
+// setup is a client, and the way by which it reaches the nodes.
+type setup struct {
+	command []string // starts the driver
+	// sockets makes the proxies pass WebSockets on, and requires the client to use them.
+	sockets bool
+	// front, if not nil, starts a load balancer for the proxies, and returns its URL.
+	front func(t *testing.T, n *nodes, proxies []string) string
+}
+
+func setupsOf(t *testing.T) map[string]setup {
 	if command := os.Getenv("LOCUS_DRIVER"); command != "" {
-		return map[string][]string{"custom": strings.Fields(command)}
+		return map[string]setup{"custom": {command: strings.Fields(command), sockets: os.Getenv("LOCUS_SOCKETS") != ""}}
 	}
+	typescript := []string{"node", installed(t, "app/driver.js")}
 	python, driver := installed(t, "env/bin/python"), installed(t, "python/tests/driver.py")
-	return map[string][]string{
-		"typescript":   {"node", installed(t, "app/driver.js")},
-		"python-sync":  {python, driver, "sync"},
-		"python-async": {python, driver, "async"},
+	return map[string]setup{
+		"typescript":        {command: typescript},
+		"typescript-socket": {command: typescript, sockets: true},
+		"python-sync":       {command: []string{python, driver, "sync"}},
+		"python-async":      {command: []string{python, driver, "async"}},
 	}
 }
 
 func TestConformance(t *testing.T) {
-	commands, cases := driverCommands(t), readCases(t)
+	setups, cases := setupsOf(t), readCases(t)
 	nodes := startNodes(t)
-	for name, command := range commands {
-		t.Run(name, func(t *testing.T) {
-			var wg sync.WaitGroup
-			slots := make(chan struct{}, casesAtOnce)
-			run := func(c testCase) { t.Run(c.Name, func(t *testing.T) { c.run(t, nodes, command) }) }
-			for _, c := range cases {
-				if !c.Kills {
-					slots <- struct{}{}
-					wg.Go(func() { run(c); <-slots })
-				}
-			}
-			wg.Wait()
-			for _, c := range cases {
-				if c.Kills {
-					run(c)
-				}
-			}
-		})
+	for name, s := range setups {
+		t.Run(name, func(t *testing.T) { s.run(t, nodes, cases) })
+	}
+}
+
+// choosesNodes reports whether the client can send a request to its leaseholder. The TypeScript client does so only on
+// sockets, and without a socket a load balancer chooses the node of each request.
+func (s setup) choosesNodes() bool {
+	return s.sockets || (s.front == nil && filepath.Base(s.command[0]) != "node")
+}
+
+func (s setup) run(t *testing.T, n *nodes, cases []testCase) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, casesAtOnce)
+	run := func(c testCase) { t.Run(c.Name, func(t *testing.T) { c.run(t, n, s) }) }
+	for _, c := range cases {
+		if !c.Kills {
+			slots <- struct{}{}
+			wg.Go(func() { run(c); <-slots })
+		}
+	}
+	wg.Wait()
+	for _, c := range cases {
+		if c.Kills {
+			run(c)
+		}
 	}
 }
 

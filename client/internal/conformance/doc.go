@@ -10,6 +10,13 @@
 //	export LOCUS_DRIVER="node /path/to/driver.js" LOCUS_BINARY=/path/to/locus
 //	go test -tags integration ./client/internal/conformance -run TestConformance/custom/transfers
 //
+// # Transports
+//
+// The TypeScript client runs twice. First the proxies refuse its WebSockets, so that it falls back to HTTP. Then they pass
+// them on, and apply the faults to the requests in the frames. In that run, which LOCUS_SOCKETS=1 selects for LOCUS_DRIVER,
+// the runner waits for a socket after each connect and before each fault, and fails a case in which a request uses HTTP
+// without a reason. TestThroughNginx repeats the runs with deploy/nginx/locus.conf between the clients and the proxies.
+//
 // # Driver protocol
 //
 // A driver reads one request from each line of its standard input, and exits at once when the input ends. It runs each

@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,8 +18,10 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/testutil/appguest"
 	"github.com/locuskv/locus/internal/testutil/goguest"
+	"github.com/locuskv/locus/tuple"
 )
 
 // nodes is a cluster of three processes with permissions.
@@ -26,7 +29,14 @@ type nodes struct {
 	*cluster.Cluster
 	certs         string // the directory of "locus cert"
 	admin, reader string // tokens
+	db            *client.DB
 }
+
+// The app spread has a range for each of the tenants. That of the first is also the home of view_all.
+const spreadApp = `{"tables": [{"name": "rows", "key": ["tenant:string", "run:string", "id:integer"], "partition": "tenant"}],
+	"functions": [{"name": "insert", "partition": "tenant"}, {"name": "view", "partition": "tenant"}, {"name": "view_all"}]}`
+
+var tenants = []string{"a", "b", "c"}
 
 func startNodes(t *testing.T) *nodes {
 	n := &nodes{Cluster: clustertest.New(t, cluster.Options{Binary: os.Getenv("LOCUS_BINARY")}, false), certs: t.TempDir()}
@@ -41,15 +51,43 @@ func startNodes(t *testing.T) *nodes {
 	require.NoError(t, os.WriteFile(shop, appguest.Module(`{"tables": [{"name": "orders", "key": ["tenant:string"], "partition": "tenant"}],
 		"functions": [{"name": "insert", "partition": "tenant"}, {"name": "view", "partition": "tenant"}, {"name": "refuse"}]}`,
 		`insert=[{"op": "table.insert", "table": ":orders", "record": $}]`, "refuse=!7sold out"), 0o600))
+	spread := filepath.Join(t.TempDir(), "spread.wasm")
+	require.NoError(t, os.WriteFile(spread, appguest.Module(spreadApp,
+		`insert=[{"op": "table.insert", "table": ":rows", "record": $}]`), 0o600))
 	for _, command := range []string{
 		"auth enable --admin root", "user create reader", "grant read -k * --to reader", "keyspace create mirror",
 		"fn register fieldsum ../../../examples/guests/c/fieldsum.wasm", "fn register mirror ../../../udf/wasm/testdata/tickets_c.wasm",
 		"fn register " + goguest.File(t, "client/internal/conformance/testdata/balance"), "deploy --app shop " + shop,
+		"deploy --app spread " + spread,
 	} {
 		n.locus(t, command)
 	}
 	n.admin, n.reader = n.locus(t, "token create --user root"), n.locus(t, "token create --user reader")
+
+	var err error
+	files := client.TLSFiles{CA: n.certs + "/ca.pem", Cert: n.certs + "/client-root.pem", Key: n.certs + "/client-root.key"}
+	n.db, err = client.Open(t.Context(), client.Options{Addrs: n.Addrs(), TLSFiles: files, Timeout: patience})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.db.Close()) })
+	for _, tenant := range tenants[1:] {
+		_, err := n.db.Keyspace("spread").Split(t.Context(), tuple.MustPack(tenant))
+		require.NoError(t, err)
+	}
 	return n
+}
+
+// moveLease moves the lease of a tenant of the app spread to a store, or to any other store if that is 0.
+func (n *nodes) moveLease(ctx context.Context, tenant string, store int) error {
+	ranges, err := n.db.Keyspace("spread").Ranges(ctx)
+	if err != nil {
+		return err
+	}
+	if len(ranges) != len(tenants) {
+		return fmt.Errorf("the app has %d ranges, want %d", len(ranges), len(tenants))
+	}
+	r := ranges[slices.Index(tenants, tenant)]
+	next := r.Leaseholder%client.StoreID(len(n.Nodes())) + 1
+	return n.db.TransferRange(ctx, r.ID, cmp.Or(client.StoreID(store), next))
 }
 
 func (n *nodes) tlsFlags(name string) []string {

@@ -26,6 +26,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/internal/protocol/callframe"
 	"github.com/locuskv/locus/internal/testutil/httprecord"
 )
 
@@ -39,6 +40,8 @@ import (
 //	drop     The connection breaks after Bytes of the response's body, or before its headers if that is 0.
 //	kill     Like drop, but the node gets SIGKILL first.
 //	freeze   Like drop, but the connection stays open, and all later requests for this node are ignored.
+//
+// For a request on a WebSocket, the connection is the socket, with all other requests on it.
 type fault struct {
 	Kind string
 	// Match is applied to a text such as "POST /v1/txn keyed", whose last word stands for an Idempotency-Key.
@@ -54,20 +57,27 @@ type fault struct {
 	matched, applied, happened int
 }
 
+func (f *fault) refusal() object {
+	return object{"code": f.Code, "message": "the proxy has refused the request"}
+}
+
 // proxies has an HTTPS server for each node. They also provide TLS, because a node serves plain HTTP on loopback.
 type proxies struct {
 	t         *testing.T
 	urls      []string
 	transport http.RoundTripper
 	counters  *counters
+	usage     *usage
+	sockets   bool // WebSockets are passed on; otherwise their upgrade is refused
+	relays    sync.WaitGroup
 
 	mu      sync.Mutex // also guards the counts of the faults
 	faults  []*fault
 	frozen  []*cluster.Node
-	delayed []*http.Request
+	delayed []func(context.Context) error // each sends a request, and waits for its response
 }
 
-func startProxies(t *testing.T, n *nodes, mutualTLS bool, c *counters) *proxies {
+func startProxies(t *testing.T, n *nodes, s setup, mutualTLS bool, c *counters) *proxies {
 	certificate, err := tls.LoadX509KeyPair(n.certs+"/node-127.0.0.1.pem", n.certs+"/node-127.0.0.1.key")
 	require.NoError(t, err)
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}}
@@ -79,6 +89,8 @@ func startProxies(t *testing.T, n *nodes, mutualTLS bool, c *counters) *proxies 
 	}
 	// On a connection that it has reused, the transport would itself repeat a request with an Idempotency-Key.
 	p := &proxies{t: t, counters: c, transport: httprecord.Transport(t, &http.Transport{DisableKeepAlives: true})}
+	p.usage, p.sockets = newUsage(), s.sockets
+	t.Cleanup(p.relays.Wait)
 	for _, node := range n.Nodes() {
 		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if !p.serve(node, w, r) {
@@ -89,6 +101,9 @@ func startProxies(t *testing.T, n *nodes, mutualTLS bool, c *counters) *proxies 
 		s.StartTLS()
 		t.Cleanup(s.Close)
 		p.urls = append(p.urls, s.URL)
+	}
+	if s.front != nil {
+		p.urls = []string{s.front(t, n, p.urls)}
 	}
 	return p
 }
@@ -127,25 +142,34 @@ func (p *proxies) deliver(ctx context.Context) error {
 	delayed := p.delayed
 	p.delayed = nil
 	p.mu.Unlock()
-	for _, r := range delayed {
-		response, err := p.transport.RoundTrip(r.WithContext(ctx))
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(io.Discard, response.Body)
-		if err := cmp.Or(err, response.Body.Close()); err != nil {
+	for _, send := range delayed {
+		if err := send(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+func (p *proxies) delay(send func(context.Context) error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.delayed = append(p.delayed, send)
+}
+
 // serve handles a request, and reports whether the response is complete.
 func (p *proxies) serve(node *cluster.Node, w http.ResponseWriter, r *http.Request) bool {
+	if r.URL.Path == callframe.Path {
+		if p.sockets {
+			return p.serveSocket(node, w, r)
+		}
+		http.Error(w, "the proxy does not pass on WebSockets", http.StatusBadRequest)
+		return true
+	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return false
 	}
+	p.usage.noteHTTP(r, len(body))
 	out, err := http.NewRequestWithContext(r.Context(), r.Method, "http://"+node.Block().HTTP+r.RequestURI, bytes.NewReader(body))
 	if !assert.NoError(p.t, err) {
 		return false
@@ -154,22 +178,29 @@ func (p *proxies) serve(node *cluster.Node, w http.ResponseWriter, r *http.Reque
 	f := p.faultOf(node, r)
 	switch f.Kind {
 	case "pass":
-		p.happen(f, node, out)
+		p.happen(r.Context(), f, node)
 		return p.forward(w, out, func(body io.Reader) (int64, error) { return io.Copy(flushing{w}, body) })
 	case "refuse":
-		p.happen(f, node, out)
+		p.happen(r.Context(), f, node)
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(f.Status)
-		return json.NewEncoder(w).Encode(object{"code": f.Code, "message": "the proxy has refused the request"}) == nil
+		return json.NewEncoder(w).Encode(f.refusal()) == nil
+	case "delay":
+		p.delay(func(ctx context.Context) error {
+			response, err := p.transport.RoundTrip(out.WithContext(ctx))
+			if err != nil {
+				return err
+			}
+			_, err = io.Copy(io.Discard, response.Body)
+			return cmp.Or(err, response.Body.Close())
+		})
 	case "drop", "kill", "freeze":
 		if !p.forward(w, out, func(body io.Reader) (int64, error) { return io.CopyN(flushing{w}, body, int64(f.Bytes)) }) {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			f.applied-- // the exchange has ended before the fault, which is left for the next attempt
+			p.postpone(f)
 			return false
 		}
 	}
-	p.happen(f, node, out)
+	p.happen(r.Context(), f, node)
 	if f.Kind == "ignore" || f.Kind == "freeze" {
 		<-r.Context().Done()
 	}
@@ -186,11 +217,17 @@ func (p *proxies) faultOf(node *cluster.Node, r *http.Request) *fault {
 	if slices.Contains(p.frozen, node) {
 		return &fault{Kind: "ignore"}
 	}
+	if isProbe(r) {
+		return &fault{Kind: "pass"}
+	}
 	for _, f := range p.faults {
 		if f.Match.MatchString(text) && (f.Times == 0 || f.applied < f.Times) {
 			f.matched++
 			if f.matched%max(f.Every, 1) == 0 {
 				f.applied++
+				if f.Kind != "pass" {
+					p.usage.excuse()
+				}
 				return f
 			}
 		}
@@ -198,13 +235,24 @@ func (p *proxies) faultOf(node *cluster.Node, r *http.Request) *fault {
 	return &fault{Kind: "pass"}
 }
 
+// postpone leaves a fault for the next attempt, because the exchange has ended before it could happen.
+func (p *proxies) postpone(f *fault) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f.applied--
+}
+
+func (p *proxies) isFrozen(node *cluster.Node) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Contains(p.frozen, node)
+}
+
 // happen counts a fault, and brings about its lasting effects.
-func (p *proxies) happen(f *fault, node *cluster.Node, r *http.Request) {
+func (p *proxies) happen(ctx context.Context, f *fault, node *cluster.Node) {
 	p.mu.Lock()
 	f.happened++
 	switch f.Kind {
-	case "delay":
-		p.delayed = append(p.delayed, r)
 	case "freeze":
 		p.frozen = append(p.frozen, node)
 	case "kill":
@@ -213,7 +261,7 @@ func (p *proxies) happen(f *fault, node *cluster.Node, r *http.Request) {
 	p.mu.Unlock()
 	p.counters.add(f.Signal, 1)
 	if f.Await != "" {
-		p.counters.await(r.Context(), f.Await, 1)
+		p.counters.await(ctx, f.Await, 1)
 	}
 }
 
@@ -224,6 +272,7 @@ func (p *proxies) forward(w http.ResponseWriter, r *http.Request, relay func(io.
 		return false
 	}
 	defer response.Body.Close()
+	p.usage.noteReceiver(r.URL.Path, integer(response.Header.Get("Locus-Store")))
 	maps.Copy(w.Header(), response.Header)
 	w.WriteHeader(response.StatusCode)
 	_, err = relay(response.Body)
