@@ -14,6 +14,9 @@ func init() {
 		{"HTTP ignores idempotency keys", "server/doors/http/idempotency.go", []clustertest.Break{
 			{Right: "if values == nil || onlyReads(r) {", Wrong: "if true {"},
 		}, "transfer", briefly},
+		{"a socket drops idempotency keys", "server/doors/internal/socket/exchange.go", []clustertest.Break{
+			{Right: "r.Header.Add(name, strings.TrimSpace(value))", Wrong: `if name != "Idempotency-Key" { r.Header.Add(name, strings.TrimSpace(value)) }`},
+		}, "transfer", briefly},
 		{"HTTP does not check expect", "server/doors/http/transaction_digests.go", []clustertest.Break{
 			{Right: `case s.expect != "" && s.expect != digestOf(s, *r):`, Wrong: "case false:"},
 		}, "transfer", briefly},
