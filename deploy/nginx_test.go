@@ -17,8 +17,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coder/websocket"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/protocol/callframe"
 	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
@@ -95,6 +97,22 @@ func readPuts(t *testing.T, watch *http.Response, n int) (keys []string, id stri
 	return keys, id
 }
 
+// readReply returns the reply to the only request on a socket.
+func readReply(t *testing.T, conn *websocket.Conn) (status int, body string) {
+	for status == 0 {
+		_, message, err := conn.Read(t.Context())
+		require.NoError(t, err)
+		for rest := message[callframe.PrefixLen:]; len(rest) > 0; {
+			var frame callframe.Frame
+			frame, rest, err = callframe.Cut(rest)
+			require.NoError(t, err)
+			status = int(frame.Status)
+			body += string(frame.Body)
+		}
+	}
+	return status, body
+}
+
 func TestNginx(t *testing.T) {
 	t.Parallel()
 	testflag.Program(t, "nginx")
@@ -114,6 +132,26 @@ func TestNginx(t *testing.T) {
 		s.ask(t, "GET /", "", http.StatusOK)
 		s.ask(t, "GET /v1/kv/default?key="+strings.Repeat("%FF", 4096), "", http.StatusNotFound)
 		require.Equal(t, "144", strings.TrimSpace(s.ask(t, "POST /v1/call/square", "12"+strings.Repeat(" ", 2<<20), http.StatusOK)))
+	})
+	t.Run("a socket", func(t *testing.T) {
+		t.Parallel()
+		dial := func(origin string) (*websocket.Conn, *http.Response, error) {
+			header := http.Header{"Origin": {origin}, "Authorization": {"Bearer " + s.token}}
+			options := &websocket.DialOptions{HTTPClient: s.client, HTTPHeader: header}
+			return websocket.Dial(t.Context(), siteURL+callframe.Path, options)
+		}
+		_, refusal, err := dial("https://other.example.com")
+		require.Error(t, err)
+		require.Equal(t, http.StatusForbidden, refusal.StatusCode)
+
+		conn, _, err := dial(siteURL)
+		require.NoError(t, err)
+		defer func() { _ = conn.CloseNow() }()
+		call := callframe.Frame{ID: 1, Head: []byte("POST /v1/call/square"), Body: []byte("12")}
+		require.NoError(t, conn.Write(t.Context(), websocket.MessageBinary, call.Append(nil)))
+		status, body := readReply(t, conn)
+		require.Equal(t, http.StatusOK, status, body)
+		require.Equal(t, "144", strings.TrimSpace(body))
 	})
 	t.Run("a watch of 128 ranges", func(t *testing.T) {
 		t.Parallel()

@@ -169,6 +169,7 @@ func (p *proxies) serve(node *cluster.Node, w http.ResponseWriter, r *http.Reque
 	if err != nil {
 		return false
 	}
+	assert.False(p.t, r.Close, "clients and nginx must keep their connections")
 	p.usage.noteHTTP(r, len(body))
 	out, err := http.NewRequestWithContext(r.Context(), r.Method, "http://"+node.Block().HTTP+r.RequestURI, bytes.NewReader(body))
 	if !assert.NoError(p.t, err) {
