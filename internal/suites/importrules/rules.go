@@ -138,7 +138,7 @@ var owners = []owner{
 	},
 	{imports: []string{"github.com/evanw/esbuild"}, components: []string{"cmd/locus/internal/build/jsbuild"}},
 	{imports: []string{"go.mongodb.org"}, components: []string{"cmd/locus/internal/files/dump"}},
-	{imports: []string{"github.com/coder/websocket"}, components: []string{"server/doors/internal/socket", "bench"}},
+	{imports: []string{"github.com/coder/websocket"}, components: []string{"server/doors/internal/socket", "bench"}, tests: true},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
 	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/text/cron"}},
 	{imports: []string{"github.com/HdrHistogram"}, components: []string{"bench/load"}},
