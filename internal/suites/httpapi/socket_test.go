@@ -237,6 +237,25 @@ func TestActivityListsAndEndsASocket(t *testing.T) {
 	})
 }
 
+func TestCancelingALongReadSparesItsSocket(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		fill(t, node.db.Keyspace("default"), 100, 100<<10)
+		s := openSocket(t, node.HTTPAddr())
+		s.send("GET /v1/kv/default", "")
+		time.Sleep(time.Second)
+		s.send("", "")
+		time.Sleep(time.Second)
+
+		canceled, err := s.receive()
+		require.NoError(t, err)
+		require.NotEmpty(t, canceled.body)
+		require.Equal(t, http.StatusInternalServerError, canceled.code, "a part must not pass for the whole (rule U3)")
+		require.Equal(t, http.StatusNoContent, s.ask("PUT /v1/kv/default?key=a", "").code)
+	})
+}
+
 func TestStoppingNodeDrainsItsSockets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

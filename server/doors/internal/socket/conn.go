@@ -214,13 +214,11 @@ func (c *conn) serve(x *exchange) {
 
 	c.mu.Unlock()
 	last, failure := x.serve()
-	if failure != nil {
-		c.cut() // the client must not take a part of a response for the whole (rule U3)
-	}
 	c.mu.Lock()
 
 	if failure != nil {
 		c.panicked = failure
+		c.cut() // the client must not take a part of a response for the whole (rule U3)
 	}
 	c.lone = nil
 	c.emit(last)

@@ -40,12 +40,15 @@ func newExchange(c *conn, f callframe.Frame) *exchange {
 	return x
 }
 
-// serve runs the handler, and returns the last frame of the reply. If the handler panics, it returns a value to panic with.
+// serve runs the handler, and returns the last frame of the reply. After a defect, it returns a value to panic with.
 func (x *exchange) serve() (last callframe.Frame, failure any) {
 	defer x.cancel()
 	defer func() {
 		failure = recover()
-		if failure != nil && failure != http.ErrAbortHandler {
+		if failure == http.ErrAbortHandler {
+			// The status comes last, so it can still mark the body as incomplete (rule U3). Other requests go on.
+			last, failure = callframe.Frame{ID: x.id, Status: http.StatusInternalServerError}, nil
+		} else if failure != nil {
 			failure = fmt.Sprintf("%v\n%s", failure, debug.Stack())
 		}
 	}()

@@ -278,23 +278,31 @@ func TestCloseCutsWhatIsLeft(t *testing.T) {
 	})
 }
 
+func TestAnAbortedReplyFailsAlone(t *testing.T) {
+	inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
+		mux.HandleFunc("/long", func(http.ResponseWriter, *http.Request) { time.Sleep(10 * time.Second) })
+		mux.HandleFunc("/abort", func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write(make([]byte, 1<<20))
+			panic(http.ErrAbortHandler)
+		})
+		g.send(request(1, "GET /long"), request(2, "GET /abort"))
+		require.EqualValues(t, http.StatusInternalServerError, g.reply().Status)
+		require.Equal(t, callframe.Frame{ID: 1, Status: http.StatusOK, Head: []byte{}}, g.reply())
+	})
+}
+
 func TestFailuresBreakTheSocket(t *testing.T) {
 	whole := request(1, "GET /hang").Append(nil)
 	for name, message := range map[string][]byte{
 		"half a frame":       whole[:len(whole)-1],
 		"an id twice":        append(bytes.Clone(whole), whole...),
 		"too long":           request(1, "GET /"+strings.Repeat("x", callframe.MaxMessage)).Append(nil),
-		"an aborted reply":   request(1, "GET /abort").Append(nil),
 		"a handler's defect": request(1, "GET /defect").Append(nil),
 	} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
 				mux.HandleFunc("/hang", hang)
 				mux.HandleFunc("/defect", func(http.ResponseWriter, *http.Request) { panic("a defect") })
-				mux.HandleFunc("/abort", func(w http.ResponseWriter, _ *http.Request) {
-					_, _ = w.Write(make([]byte, 1<<20))
-					panic(http.ErrAbortHandler)
-				})
 				_ = g.ws.Write(t.Context(), websocket.MessageBinary, message) // the socket may break first
 				_, err := g.next()
 				require.Error(t, err)
