@@ -1,6 +1,7 @@
 package socket
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"net/http"
@@ -52,9 +53,10 @@ type conn struct {
 	progressed sync.Cond // signals room in the outbox, and the end of a send
 	inbox      []byte    // the frames that have been read, and have not begun
 	unanswered map[uint32]*exchange
-	outbox     []byte    // the next message, or nil
-	outSince   time.Time // when its first frame was added
-	lone       *exchange // the lone request for which no spare has been summoned
+	outbox     []byte            // the next message, or nil
+	outSince   time.Time         // when its first frame was added
+	overflow   []callframe.Frame // the frames for which the outbox had no room
+	lone       *exchange         // the lone request for which no spare has been summoned
 	idle       int
 	spare      bool
 	reading    bool
@@ -249,11 +251,13 @@ func (c *conn) relieve() {
 	}
 }
 
-// emit adds a frame to the outbox, once that has room.
+// emit adds a frame to the outbox, or else to the overflow. No request begins while the outbox is full, so the overflow
+// has at most a short reply or a last frame for each request that was under way.
 func (c *conn) emit(frame callframe.Frame) {
-	for len(c.outbox) >= fullOutbox {
-		c.summon()
-		c.progressed.Wait()
+	if len(c.outbox) >= fullOutbox {
+		frame.Body = bytes.Clone(frame.Body)
+		c.overflow = append(c.overflow, frame)
+		return
 	}
 	if c.outbox == nil {
 		c.outbox, c.outSince = make([]byte, callframe.PrefixLen, 512), time.Now()
@@ -271,8 +275,11 @@ func (c *conn) send() {
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	message := c.outbox
-	c.outbox = nil
+	message, overflow := c.outbox, c.overflow
+	c.outbox, c.overflow = nil, nil
+	for _, frame := range overflow {
+		c.emit(frame)
+	}
 	c.progressed.Broadcast()
 	if len(c.inbox) > 0 {
 		c.summon()

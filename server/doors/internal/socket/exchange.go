@@ -20,6 +20,10 @@ import (
 // maxPart bounds the body of a frame of a reply, so that the frames of other replies get between those of a long one.
 const maxPart = callframe.MaxMessage / 4
 
+// maxShort bounds the bodies that never wait for room in the outbox, as net/http buffers short responses. A refusal is
+// written when its request no longer counts against its user, so a client that does not read could take all slots.
+const maxShort = 1 << 10
+
 // exchange is a request on a socket, and the http.ResponseWriter of its response.
 type exchange struct {
 	c      *conn
@@ -31,6 +35,7 @@ type exchange struct {
 
 	status int
 	header http.Header
+	length int // of the body so far
 }
 
 // newExchange copies the frame, because a slow request would otherwise keep its whole message in memory.
@@ -92,9 +97,14 @@ func (x *exchange) WriteHeader(status int) { x.status = cmp.Or(x.status, status)
 
 func (x *exchange) Write(body []byte) (int, error) {
 	x.WriteHeader(http.StatusOK)
+	x.length += len(body)
 	x.c.mu.Lock()
 	defer x.c.mu.Unlock()
 	for part := range slices.Chunk(body, maxPart) {
+		for x.length > maxShort && len(x.c.outbox) >= fullOutbox {
+			x.c.summon()
+			x.c.progressed.Wait()
+		}
 		x.c.emit(callframe.Frame{ID: x.id, Body: part})
 	}
 	return len(body), nil

@@ -6,8 +6,9 @@
 // An ordinary handler serves each request, and applies its own permissions and limits. This package guarantees:
 //
 //   - No request waits for a slow one, apart from a delay of a few milliseconds (conn.go).
-//   - A socket has at most one message of requests and two of replies in memory, also if its client does not read. A
-//     response of any length travels in parts, and its handler waits for room as it would on a connection of its own.
+//   - A socket has at most one message of requests and two of replies in memory, also if its client does not read,
+//     besides a short reply for each request that was under way. A long response travels in parts, and its handler
+//     waits for room as it would on a connection of its own.
 //   - A request's context ends when the client cancels it, or when the socket breaks or stops answering pings.
 //   - A socket that the node closes first answers the requests that have begun.
 //

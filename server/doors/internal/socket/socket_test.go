@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/protocol/callframe"
@@ -221,6 +222,34 @@ func TestAClientThatDoesNotReadHoldsUpItsHandlers(t *testing.T) {
 			g.reply()
 		}
 		require.EqualValues(t, count, written.Load())
+	})
+}
+
+// A handler that waits for room holds a slot of the node, but after a refusal no longer a share of its user.
+func TestShortRepliesDoNotWaitForRoom(t *testing.T) {
+	const count = 1000
+	inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
+		var returned atomic.Int64
+		mux.HandleFunc("/long", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 20<<20)) })
+		mux.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(time.Second)
+			fmt.Fprintf(w, "%500s", r.PathValue("n"))
+			fmt.Fprint(w, ".")
+			returned.Add(1)
+		})
+		var batch []callframe.Frame
+		for id := range uint32(count) {
+			batch = append(batch, request(id, fmt.Sprint("GET /", id)))
+		}
+		g.send(append(batch, request(count, "GET /long"))...)
+		time.Sleep(2 * time.Second)
+		assert.EqualValues(t, count, returned.Load())
+
+		for range count + 1 {
+			if f := g.reply(); f.ID != count {
+				require.Equal(t, fmt.Sprintf("%500d.", f.ID), string(f.Body))
+			}
+		}
 	})
 }
 
