@@ -29,13 +29,13 @@ export class Exchange extends Attempt {
       validateHeaderValue(name, request.headers[name]!);
       head += `\n${name}: ${request.headers[name]}`;
     }
-    const key = retry.policy.idempotencyKey;
-    if (key) head += `\nIdempotency-Key: ${key}\nLocus-Deadline: ${socket.deadline(timeout)}`;
+    const { idempotencyKey: key, signal } = retry.policy;
+    if (key) head += `\nIdempotency-Key: ${key}\nLocus-Deadline: ${socket.deadline(timeout, signal)}`;
 
     this.id = socket.send(this, head, request.body ?? "");
     this.#timer = after(timeout, () => this.fail("timeout", `${this.node.origin} did not answer in time`));
     // The socket listens for the closing of the client.
-    this.#unlisten = retry.policy.signal && onAbort([retry.policy.signal], () => this.fail("aborted", ""));
+    this.#unlisten = signal && onAbort([signal], () => this.fail("aborted", ""));
   }
 
   get headers(): Record<string, string> {

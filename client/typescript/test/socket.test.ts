@@ -150,6 +150,15 @@ test("a write has a deadline, and goes by HTTP under the same key if it is late 
   }
 });
 
+test("a write that can be aborted has an earlier deadline", { timeout }, async (t) => {
+  const node = await serve(t, [1], (call) => call.reply(/Locus-Deadline: (.*)/.exec(call.head)![1]!));
+  const db = await connect(t, node.url);
+  const now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const [plain, abortable] = await Promise.all([{}, { signal: t.signal }].map((o) => db.call<number>("app:f", 1, o)));
+  assert.equal(plain! - abortable!, 450);
+});
+
 test("an aborted write does not leave, or else is unknown and canceled", { timeout }, async (t) => {
   const heads: string[] = [];
   const sent = new AbortController();
