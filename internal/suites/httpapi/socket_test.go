@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server/doors/doorstest"
+	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
@@ -194,6 +196,31 @@ func TestSocketChecksEachRequest(t *testing.T) {
 		require.Equal(t, http.StatusUnauthorized, s.ask("GET /v1/kv/default?key=a/1", "").code)
 		_, err = s.receive()
 		require.Equal(t, websocket.StatusGoingAway, websocket.CloseStatus(err))
+	})
+}
+
+// unread is the connection of a client that reads nothing.
+type unread struct {
+	*httptest.ResponseRecorder
+	gone <-chan struct{}
+}
+
+func (u unread) Write([]byte) (int, error) {
+	<-u.gone
+	return 0, io.ErrClosedPipe
+}
+
+// A request whose error waited for its client held one of the door's slots, but no longer counted against its user.
+func TestUnreadErrorCountsAgainstItsUser(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		d, address := node.serve(t, httpdoor.Options{MaxRequests: 1}, time.Minute)
+		const target = "/v1/kv/default?key=missing"
+		r := httptest.NewRequest(http.MethodGet, "http://localhost"+target, nil)
+		go d.ServeHTTP(unread{httptest.NewRecorder(), t.Context().Done()}, r)
+		time.Sleep(time.Second)
+		require.Contains(t, node.ask(t, address, "GET "+target, "").body, "overloaded")
 	})
 }
 
