@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { once } from "node:events";
+import { type EventEmitter, once } from "node:events";
 import http from "node:http";
 import { createRequire } from "node:module";
 import type { AddressInfo } from "node:net";
@@ -12,6 +12,13 @@ import { promisify } from "node:util";
 import { Locus } from "@locuskv/client";
 
 const { WebSocketServer } = createRequire(import.meta.url)("ws");
+
+/** A node's end of a socket. */
+interface Peer extends EventEmitter {
+  send(message: Buffer): void;
+  ping(): void;
+  terminate(): void;
+}
 
 interface Call {
   store: number;
@@ -34,7 +41,7 @@ function frame(id: number, status: number, head: string, body: string): Buffer {
 
 /** Starts a server whose sockets reach the given stores in turn, as behind a load balancer. HTTP requests get "http". */
 async function serve(t: TestContext, stores: number[], script = (call: Call): unknown => call.reply(`${call.store}`)) {
-  const node = { url: "", upgrades: 0, refuses: false, messages: 0, keys: [] as unknown[], sockets: new Set<any>() };
+  const node = { url: "", upgrades: 0, refuses: false, messages: 0, keys: [] as unknown[], sockets: new Set<Peer>() };
   const server = http.createServer((request, response) => {
     node.keys.push(request.headers["idempotency-key"]);
     response.setHeader("locus-store", stores[0]!).end('"http"');
@@ -43,7 +50,7 @@ async function serve(t: TestContext, stores: number[], script = (call: Call): un
   server.on("upgrade", (request, socket, rest) => {
     const store = stores[node.upgrades++ % stores.length]!;
     if (node.refuses) return void socket.end("HTTP/1.1 426 Upgrade Required\r\n\r\n");
-    upgrader.handleUpgrade(request, socket, rest, (ws: any) => {
+    upgrader.handleUpgrade(request, socket, rest, (ws: Peer) => {
       const opened = performance.now();
       const send = (...frames: Buffer[]) => {
         const prefix = Buffer.alloc(24);
@@ -226,7 +233,7 @@ test("a socket without pings counts as dead, and an unused one is closed", { tim
   assert.equal(await db.call("probe"), "http");
 
   await until(t, async () => (await db.call("probe")) === 0 && node.sockets.size === 1);
-  const [ws] = node.sockets;
+  const ws = [...node.sockets][0]!;
   skip(30_000);
   ws.ping();
   await once(ws, "pong");
