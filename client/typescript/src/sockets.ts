@@ -56,11 +56,15 @@ export class Sockets {
     if (!this.#usable(store)) for (const node of this.#addresses.keys()) void this.#open(node);
   }
 
-  /** Stops using a socket whose node has failed a request. Behind a load balancer, the next one reaches another node. */
-  leave(socket: Socket): void {
+  /**
+   * Forgets the hints to a node that has failed a request. Unless the node has served others meanwhile, it also gives
+   * up the socket, because behind a load balancer the next one reaches another node.
+   */
+  leave({ socket, began }: Exchange): void {
     if (this.#ofStore.get(socket.store) !== socket) return;
-    this.#ofStore.delete(socket.store);
     this.#hints.forget(socket.store);
+    if (socket.servedAt > began) return;
+    this.#ofStore.delete(socket.store);
     socket.retire();
     const address = this.#addresses.get(socket.node)!;
     address.due = Math.max(address.due, performance.now() + pauses.afterFailure);

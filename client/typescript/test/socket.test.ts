@@ -225,6 +225,17 @@ test("a silent socket is left after one timeout, or after its calls were aborted
   assert.equal(await db.call("probe"), "http");
 });
 
+test("a call that times out or lacks room leaves the socket to the calls that work", { timeout }, async (t) => {
+  const node = await serve(t, [1], (call) => call.body && call.reply("[1,", 520));
+  const db = await connect(t, node.url);
+  const upgrades = node.upgrades;
+  const slow = assert.rejects(db.call("slow", undefined, { timeout: 1000 }), { code: "timeout" });
+  const [, long] = await Promise.all([db.call("probe"), db.call("long", 1), slow]);
+  assert.equal(long, "http");
+  assert.equal(await db.call("probe"), 0);
+  assert.equal(node.upgrades, upgrades);
+});
+
 test("a socket without pings counts as dead, and an unused one is closed", { timeout }, async (t) => {
   const skip = fakeClock(t);
   const node = await serve(t, [1]);
