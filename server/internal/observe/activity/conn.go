@@ -20,7 +20,8 @@ type Conn struct {
 
 	caller    atomic.Pointer[auth.Caller] // of the latest request
 	requests  atomic.Uint64
-	collected uint64 // of the requests; r.mu guards it, and closed
+	upgraded  atomic.Bool // an HTTP connection has become a WebSocket
+	collected uint64      // of the requests; r.mu guards it, and closed
 	closed    bool
 
 	mu struct {

@@ -125,6 +125,9 @@ func (c *Conn) describe(it *item) *locuspb.Activity {
 		a.Address = c.address
 	}
 	if it == &c.self {
+		if c.upgraded.Load() {
+			a.What = "websocket"
+		}
 		a.Requests = c.requests.Load()
 	}
 	detail := it.detail
