@@ -12,7 +12,7 @@
 //
 // A reply is a series of frames with the id of its request, whose bodies form the body of the response. The last frame
 // has the HTTP status, and its head has a line "name: value" for each header. The other frames have status 0.
-// A response that fails halfway ends with status 500 and no headers, and its body is incomplete.
+// A response that fails halfway ends with status 520 and no headers, and its body is incomplete.
 //
 // A node's first message has no frames. Both clocks are in milliseconds, and the socket clock begins with the socket.
 // The node refuses a write that has not begun by the time in the request's header Locus-Deadline, on the socket clock.

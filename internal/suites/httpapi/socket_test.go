@@ -120,8 +120,11 @@ func TestSocketAnswersLikeHTTP(t *testing.T) {
 				require.Equal(t, want.header.Get(name), got.header.Get(name), r)
 			}
 		}
-		for _, request := range []string{"GET /metrics", "GET /v1/socket", "GET", "GET %", "CONNECT x:1"} {
+		for _, request := range []string{"GET /metrics", "GET /v1/socket"} {
 			require.Contains(t, s.ask(request, "").body, "no_such_path", request)
+		}
+		for _, request := range []string{"GET", "GET %", "CONNECT x:1", "PUT /v1/kv/default?key=a HTTP/1.1", "GET /v1/tables\r"} {
+			require.Contains(t, s.ask(request, "").body, "the first line must be", request)
 		}
 		require.Contains(t, s.ask("GET /v1/watch/default", "").body, "a connection of its own")
 		require.Contains(t, node.ask(t, node.HTTPAddr(), "GET /v1/socket", "").body, "upgrade_required")
@@ -242,7 +245,7 @@ func TestActivityListsAndEndsASocket(t *testing.T) {
 		list := func() []client.Activity {
 			r, err := node.db.Activities(t.Context(), client.ActivityFilter{Kind: "connection"})
 			require.NoError(t, err)
-			return slices.DeleteFunc(r.Activities, func(a client.Activity) bool { return a.What != "http" })
+			return slices.DeleteFunc(r.Activities, func(a client.Activity) bool { return a.What != "websocket" })
 		}
 		s := openSocket(t, node.HTTPAddr())
 		s.ask(callPause, "1")
@@ -278,7 +281,7 @@ func TestCancelingALongReadSparesItsSocket(t *testing.T) {
 		canceled, err := s.receive()
 		require.NoError(t, err)
 		require.NotEmpty(t, canceled.body)
-		require.Equal(t, http.StatusInternalServerError, canceled.code, "a part must not pass for the whole (rule U3)")
+		require.Equal(t, 520, canceled.code, "a part must not pass for the whole (rule U3)")
 		require.Equal(t, http.StatusNoContent, s.ask("PUT /v1/kv/default?key=a", "").code)
 	})
 }

@@ -178,7 +178,7 @@ func (l *lines) fail(err error) error {
 // Rule U3: A response that fails halfway breaks its connection.
 // Once the status 200 is out, a response cannot report an error. With HTTP/1.0 the end of the connection is the end of
 // a response, so only a reset tells the client that there is more. Proxies that speak HTTP/1.0 to their servers pass it
-// on.
+// on. On a WebSocket, where the status comes last, that status reports the failure instead.
 //
 // Without it: an HTTP scan ends early after its status 200, and a script takes a part of the keyspace for all.
 //

@@ -35,7 +35,7 @@ func (d *Door) serveSocket(w http.ResponseWriter, r *http.Request) {
 			return errBusy
 		}
 		defer d.socketCount.Give(by.Owner, 1)
-		if !d.sockets.Serve(w, upgrade, caller.Check) {
+		if !d.sockets.Serve(w, upgrade, by, caller.Check) {
 			return client.ErrClosed
 		}
 		return nil
@@ -44,9 +44,12 @@ func (d *Door) serveSocket(w http.ResponseWriter, r *http.Request) {
 
 // routeFromSocket serves a request that has come on a socket.
 func (d *Door) routeFromSocket(w http.ResponseWriter, r *http.Request) {
-	if strings.HasPrefix(r.URL.Path, watchPath) || strings.HasPrefix(r.URL.Path, subscribePath) {
+	switch {
+	case r.URL.Path == "":
+		writeError(w, r, invalid(`the first line must be like "GET /v1/tables", without an HTTP version or \r`))
+	case strings.HasPrefix(r.URL.Path, watchPath), strings.HasPrefix(r.URL.Path, subscribePath):
 		writeError(w, r, invalid("a stream of events needs a connection of its own, not a WebSocket"))
-		return
+	default:
+		d.route(w, r)
 	}
-	d.route(w, r)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/internal/base/boottime"
 	"github.com/locuskv/locus/internal/protocol/callframe"
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 const (
@@ -42,6 +43,7 @@ type conn struct {
 	raw    net.Conn
 	base   *http.Request // the upgrade, with the context of all requests
 	cancel context.CancelFunc
+	by     share.Claimant
 	opened time.Duration // by boottime.Now, which goes on while the machine is suspended
 	sent   atomic.Bool   // a message has left since the last heartbeat
 	tasks  sync.WaitGroup
@@ -70,9 +72,9 @@ type conn struct {
 // connKey is the key of a request's conn in its context.
 type connKey struct{}
 
-func newConn(o Options, ws *websocket.Conn, raw net.Conn, upgrade *http.Request) *conn {
+func newConn(o Options, ws *websocket.Conn, raw net.Conn, upgrade *http.Request, by share.Claimant) *conn {
 	ws.SetReadLimit(callframe.MaxMessage)
-	c := &conn{o: o, ws: ws, raw: raw, opened: boottime.Now(), unanswered: make(map[uint32]*exchange)}
+	c := &conn{o: o, ws: ws, raw: raw, by: by, opened: boottime.Now(), unanswered: make(map[uint32]*exchange)}
 	c.summoned.L = &c.mu
 	c.progressed.L = &c.mu
 	ctx, cancel := context.WithCancel(context.WithValue(upgrade.Context(), connKey{}, c))

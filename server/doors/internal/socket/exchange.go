@@ -24,6 +24,10 @@ const maxPart = callframe.MaxMessage / 4
 // written when its request no longer counts against its user, so a client that does not read could take all slots.
 const maxShort = 1 << 10
 
+// statusIncomplete ends a response that has failed halfway. Like the door's status of this number, it leaves the
+// outcome of a write open, whereas clients repeat a request after 500.
+const statusIncomplete = 520
+
 // exchange is a request on a socket, and the http.ResponseWriter of its response.
 type exchange struct {
 	c      *conn
@@ -52,7 +56,7 @@ func (x *exchange) serve() (last callframe.Frame, failure any) {
 		failure = recover()
 		if failure == http.ErrAbortHandler {
 			// The status comes last, so it can still mark the body as incomplete (rule U3). Other requests go on.
-			last, failure = callframe.Frame{ID: x.id, Status: http.StatusInternalServerError}, nil
+			last, failure = callframe.Frame{ID: x.id, Status: statusIncomplete}, nil
 		} else if failure != nil {
 			failure = fmt.Sprintf("%v\n%s", failure, debug.Stack())
 		}
@@ -68,7 +72,7 @@ func (x *exchange) serve() (last callframe.Frame, failure any) {
 	return last, nil
 }
 
-// request parses the head. If its first line is malformed, the request has an empty path, which no route serves.
+// request parses the head. If its first line is malformed, the request has an empty path.
 func (x *exchange) request() *http.Request {
 	r := x.c.base.WithContext(x.ctx)
 	r.Body = io.NopCloser(bytes.NewReader(x.body))
@@ -76,8 +80,11 @@ func (x *exchange) request() *http.Request {
 
 	first, headers, _ := strings.Cut(x.head, "\n")
 	r.Method, r.RequestURI, _ = strings.Cut(first, " ")
-	target, _ := url.ParseRequestURI(r.RequestURI)
-	r.URL = cmp.Or(target, new(url.URL))
+	var err error
+	r.URL, err = url.ParseRequestURI(r.RequestURI)
+	if err != nil || strings.Contains(r.RequestURI, " ") { // " HTTP/1.1" would become a part of the last parameter
+		r.URL = new(url.URL)
+	}
 
 	r.Header = make(http.Header)
 	for line := range strings.Lines(headers) {
@@ -100,8 +107,17 @@ func (x *exchange) Write(body []byte) (int, error) {
 	x.length += len(body)
 	x.c.mu.Lock()
 	defer x.c.mu.Unlock()
+	mayWait := x.length > maxShort && len(x.c.outbox)+len(body) >= fullOutbox
+	if mayWait {
+		// Unlike connections of their own, the requests of a socket share one buffer in the kernel. The responses for a
+		// client that has stopped reading would all stay on the heap.
+		if x.c.o.Unsent.Take(x.c.by, int64(len(body))) != nil {
+			panic(http.ErrAbortHandler)
+		}
+		defer x.c.o.Unsent.Give(x.c.by.Owner, int64(len(body)))
+	}
 	for part := range slices.Chunk(body, maxPart) {
-		for x.length > maxShort && len(x.c.outbox) >= fullOutbox {
+		for mayWait && len(x.c.outbox) >= fullOutbox {
 			x.c.summon()
 			x.c.progressed.Wait()
 		}

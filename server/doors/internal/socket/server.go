@@ -8,7 +8,7 @@
 //   - No request waits for a slow one, apart from a delay of a few milliseconds (conn.go).
 //   - A socket has at most one message of requests and two of replies in memory, also if its client does not read,
 //     besides a short reply for each request that was under way. A long response travels in parts, and its handler
-//     waits for room as it would on a connection of its own.
+//     waits for room, within a limit on the bytes of all such handlers.
 //   - A request's context ends when the client cancels it, or when the socket breaks or stops answering pings.
 //   - A socket that the node closes first answers the requests that have begun.
 //
@@ -29,6 +29,7 @@ import (
 
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 // Options configure a Server. All are required.
@@ -39,6 +40,8 @@ type Options struct {
 	Store ids.StoreID
 	// Heartbeat is how often a silent socket gets a ping, and how long its client may take to answer.
 	Heartbeat time.Duration
+	// Unsent bounds the bytes that handlers hold while they wait for room. A response that does not fit fails.
+	Unsent *share.Pool
 }
 
 // Server serves sockets. Make it with NewServer, and end it with Close.
@@ -62,7 +65,7 @@ func NewServer(o Options) *Server {
 // Serve upgrades a request whose origin the caller has checked, and returns when the socket has ended. The requests on the
 // socket have the context and the credentials of r. The socket closes when that context ends, or when check fails at a
 // heartbeat. Serve returns false, and writes nothing, if the server is closed.
-func (s *Server) Serve(w http.ResponseWriter, r *http.Request, check func() error) bool {
+func (s *Server) Serve(w http.ResponseWriter, r *http.Request, by share.Claimant, check func() error) bool {
 	if !s.open.TryAcquire(1) {
 		return false
 	}
@@ -73,7 +76,7 @@ func (s *Server) Serve(w http.ResponseWriter, r *http.Request, check func() erro
 	if err != nil {
 		return true // Accept has responded
 	}
-	c := newConn(s.o, ws, upgrade.raw, r)
+	c := newConn(s.o, ws, upgrade.raw, r, by)
 	defer context.AfterFunc(s.cutting, c.cut)()
 
 	serving, stop := context.WithCancel(c.base.Context())

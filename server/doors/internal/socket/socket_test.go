@@ -20,10 +20,14 @@ import (
 
 	"github.com/locuskv/locus/internal/protocol/callframe"
 	"github.com/locuskv/locus/internal/protocol/calltrace"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
-const heartbeat = 15 * time.Second
+const (
+	heartbeat = 15 * time.Second
+	maxUnsent = 64 << 20
+)
 
 // rig is a server with one socket, and the client's end of it.
 type rig struct {
@@ -46,11 +50,12 @@ func inRig(t *testing.T, test func(*testing.T, *http.ServeMux, *rig)) {
 			fmt.Fprint(w, r.Method, " ", r.URL, " ", r.Header.Values("Authorization"), " ", string(body))
 		})
 		g := &rig{t: t, ended: make(chan struct{}), bodies: map[uint32][]byte{}}
-		g.Server = NewServer(Options{Handler: mux, Store: 3, Heartbeat: heartbeat})
+		unsent := share.NewPool(share.Limit{Name: "unsent", Max: share.Each(maxUnsent)})
+		g.Server = NewServer(Options{Handler: mux, Store: 3, Heartbeat: heartbeat, Unsent: unsent})
 		server := &http.Server{ErrorLog: log.New(&g.log, "", 0), ReadHeaderTimeout: time.Minute}
 		server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer close(g.ended)
-			g.Serve(w, r, func() error {
+			g.Serve(w, r, share.Claimant{Owner: "ann"}, func() error {
 				if g.revoked.Load() {
 					return errors.New("revoked")
 				}
@@ -253,6 +258,31 @@ func TestShortRepliesDoNotWaitForRoom(t *testing.T) {
 	})
 }
 
+// The responses to requests that were under way when their client stopped reading all stayed in memory.
+func TestUnsentResponsesAreBounded(t *testing.T) {
+	const count = 100
+	value := make([]byte, 1<<20)
+	inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
+		var holding atomic.Int64
+		mux.HandleFunc("/value", func(w http.ResponseWriter, _ *http.Request) {
+			time.Sleep(time.Second)
+			defer holding.Add(-int64(len(value)))
+			holding.Add(int64(len(value)))
+			_, _ = w.Write(value)
+		})
+		for id := range uint32(count) {
+			g.send(request(id, "GET /value"))
+		}
+		time.Sleep(5 * time.Second)
+		require.LessOrEqual(t, holding.Load(), int64(maxUnsent))
+		for range count {
+			f := g.reply()
+			require.Equal(t, len(f.Body) < len(value), f.Status == statusIncomplete)
+		}
+		require.Zero(t, g.o.Unsent.Total())
+	})
+}
+
 func TestPingsFindADeadClient(t *testing.T) {
 	inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
 		mux.HandleFunc("/hang", hang)
@@ -288,7 +318,7 @@ func TestCloseAnswersFirst(t *testing.T) {
 		require.Equal(t, "<nil>", string(g.reply().Body))
 		_, err := g.next()
 		require.Equal(t, websocket.StatusGoingAway, websocket.CloseStatus(err))
-		require.False(t, g.Serve(nil, nil, nil))
+		require.False(t, g.Serve(nil, nil, share.Claimant{}, nil))
 	})
 }
 
@@ -315,7 +345,7 @@ func TestAnAbortedReplyFailsAlone(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		})
 		g.send(request(1, "GET /long"), request(2, "GET /abort"))
-		require.EqualValues(t, http.StatusInternalServerError, g.reply().Status)
+		require.EqualValues(t, statusIncomplete, g.reply().Status)
 		require.Equal(t, callframe.Frame{ID: 1, Status: http.StatusOK, Head: []byte{}}, g.reply())
 	})
 }
