@@ -218,7 +218,7 @@ func (p *proxies) faultOf(node *cluster.Node, r *http.Request) *fault {
 	if slices.Contains(p.frozen, node) {
 		return &fault{Kind: "ignore"}
 	}
-	if isProbe(r) || r.URL.Path == "/v1/request-id" { // the Python client asks for stores with this path
+	if isProbe(r) || strings.HasPrefix(r.RequestURI, "/v1/request-id") { // the Python client asks for stores with this path
 		return &fault{Kind: "pass"}
 	}
 	for _, f := range p.faults {
