@@ -131,6 +131,19 @@ func TestSocketAnswersLikeHTTP(t *testing.T) {
 	})
 }
 
+// The key and its answer are the example of RFC 6455. This exchange is also checked against the OpenAPI description.
+func TestSocketHandshake(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		resp := node.begin(t, node.HTTPAddr(), "GET /v1/socket", "", "Connection: Upgrade", "Upgrade: websocket",
+			"Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==")
+		defer resp.Body.Close()
+		require.Equal(t, http.StatusSwitchingProtocols, resp.StatusCode)
+		require.Equal(t, "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=", resp.Header.Get("Sec-WebSocket-Accept"))
+	})
+}
+
 func TestSocketRefusesALateWrite(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
