@@ -19,8 +19,8 @@ interface Address {
 }
 
 /**
- * @internal The sockets of a client, one for each store. No request waits for a socket: it uses HTTP until one is open,
- * with an older node, and while a proxy refuses the upgrade. Sockets are opened only to the client's own URLs.
+ * @internal The sockets of a client, one for each store. No request waits for a socket. It uses HTTP if none is open
+ * yet, if the node is older, or if a proxy refuses the upgrade. Sockets are opened only to the client's own URLs.
  */
 export class Sockets {
   readonly #addresses: Map<Endpoint, Address>;
@@ -104,7 +104,10 @@ export class Sockets {
   }
 }
 
-/** Waits and slow requests need health checks, and node:http refuses a path with characters that need escaping. */
+/**
+ * Waits and slow requests need the health checks of HTTP. A path with a character that needs escaping could add a
+ * header to a frame, so it goes to node:http, which refuses it.
+ */
 function fitsSocket({ slow, wait, renews, path, body = "" }: Request): boolean {
   return !slow && !wait && !renews && path.length + body.length <= maxRequestLength && !/[^!-~]/.test(path);
 }

@@ -226,7 +226,7 @@ func (u unread) Write([]byte) (int, error) {
 	return 0, io.ErrClosedPipe
 }
 
-// A request whose error waited for its client held one of the door's slots, but no longer counted against its user.
+// A request holds one of the door's slots while its error waits for the client, so it must count against its user.
 func TestUnreadErrorCountsAgainstItsUser(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

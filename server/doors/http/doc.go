@@ -1,7 +1,7 @@
 // Package httpdoor serves a cluster by HTTP, for curl and for languages without a client. The folder is named http; the
 // package is not, because it uses net/http everywhere.
 //
-//	curl ── Listener ── Door ── client.DB ──gRPC── nodes
+//	curl ── Listener ── Door ── client.DB ── nodes
 //	                     │ ├─ values.go, lines.go                 one key, and scans
 //	        origin.go ───┘ ├─ multiget.go, transactions.go        several keys
 //	        (who may ask)  ├─ watch.go, events.go, streams.go     changes as server-sent events
@@ -17,7 +17,7 @@
 //   - A door is a client like any other, and can do only what any program can. It is given the options of a client and
 //     must not import gRPC or the nodes' own calls, by which a node would take it for a node (U2).
 //   - An answer that can't be completed breaks its connection, so that a part is never taken for the whole (U3).
-//     A watch has no whole, so it ends with an event that says why.
+//     On a socket, its status says so instead. A watch has no whole, so it ends with an event that says why.
 //   - Every request has a caller, runs with its permissions, and ends when it loses one (callers.go).
 //   - Pages of other websites are kept out (U4).
 //   - A request may be repeated if it fails with a status that clients retry, such as 503 or 504 (rule U16).

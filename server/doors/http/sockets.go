@@ -17,15 +17,16 @@ var errNoUpgrade = &problem{http.StatusUpgradeRequired, "upgrade_required", "thi
 
 // serveSocket upgrades a request, and serves the socket until it ends.
 func (d *Door) serveSocket(w http.ResponseWriter, r *http.Request) {
-	// The requests on the socket are guarded one by one, so their context must not end with a grant of the upgrade's
-	// caller. It has no connection, because a close may lie behind unread messages (abandoned.go).
+	// Each request on the socket is guarded by itself, so its context derives from that of r, and not from that of the
+	// guard below. The context names no connection, because doors.Gone cannot see a close behind unread messages.
 	upgrade := r.WithContext(context.WithValue(r.Context(), connKey{}, nil))
 	d.guard(w, r, func(r *http.Request) error {
 		if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 			return errNoUpgrade
 		}
 		// A page of any website can read the replies on its socket, so the upgrade is checked like a write (rule U4).
-		if err := d.checkOrigin(&http.Request{Method: http.MethodPost, Host: r.Host, Header: r.Header, URL: r.URL, TLS: r.TLS}); err != nil {
+		asWrite := &http.Request{Method: http.MethodPost, Host: r.Host, Header: r.Header, URL: r.URL, TLS: r.TLS}
+		if err := d.checkOrigin(asWrite); err != nil {
 			return err
 		}
 

@@ -222,7 +222,7 @@ func (c *conn) serve(x *exchange) {
 
 	if failure != nil {
 		c.panicked = failure
-		c.cut() // the client must not take a part of a response for the whole (rule U3)
+		c.cut() // after a defect, net/http also breaks the connection
 	}
 	c.lone = nil
 	c.emit(last)

@@ -20,8 +20,9 @@ import (
 // maxPart bounds the body of a frame of a reply, so that the frames of other replies get between those of a long one.
 const maxPart = callframe.MaxMessage / 4
 
-// maxShort bounds the bodies that never wait for room in the outbox, as net/http buffers short responses. A refusal is
-// written when its request no longer counts against its user, so a client that does not read could take all slots.
+// maxShort bounds the bodies that never wait for room in the outbox, just as net/http buffers short responses. A request
+// that the door refuses to admit holds one of its slots, but counts against no user. If such refusals waited, a client
+// that does not read could take all slots.
 const maxShort = 1 << 10
 
 // statusIncomplete ends a response that has failed halfway. Like the door's status of this number, it leaves the

@@ -230,7 +230,7 @@ func TestAClientThatDoesNotReadHoldsUpItsHandlers(t *testing.T) {
 	})
 }
 
-// A handler that waits for room holds a slot of the node, but after a refusal no longer a share of its user.
+// A refusal holds a slot of the door without counting against its user, so it must not wait for its client.
 func TestShortRepliesDoNotWaitForRoom(t *testing.T) {
 	const count = 1000
 	inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
@@ -258,7 +258,7 @@ func TestShortRepliesDoNotWaitForRoom(t *testing.T) {
 	})
 }
 
-// The responses to requests that were under way when their client stopped reading all stayed in memory.
+// Without the limit, each request that is under way when its client stops reading keeps its response in memory.
 func TestUnsentResponsesAreBounded(t *testing.T) {
 	const count = 100
 	value := make([]byte, 1<<20)
