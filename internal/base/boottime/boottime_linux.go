@@ -2,6 +2,7 @@ package boottime
 
 import (
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -10,8 +11,10 @@ import (
 // CLOCK_MONOTONIC, which stands still while a virtual machine is suspended and others go on.
 func system() time.Duration {
 	var t unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-		panic("boottime: " + err.Error()) // Linux has the clock since 2.6.39
+	// The call never blocks. unix.ClockGettime would tell the scheduler of it, which wakes Go's monitor thread.
+	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0)
+	if errno != 0 {
+		panic("boottime: " + errno.Error()) // Linux has the clock since 2.6.39
 	}
 	return time.Duration(t.Nano())
 }
