@@ -13,6 +13,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/protocol/callframe"
 	"github.com/locuskv/locus/internal/protocol/share"
 )
@@ -22,8 +23,6 @@ const (
 	fullOutbox = callframe.MaxMessage / 2
 	// linger is how long a reply may wait for those of the requests in the inbox, so that they share a message.
 	linger = 500 * time.Microsecond
-	// loneTime is how long a lone request may compute before another goroutine reads the socket.
-	loneTime = 2 * time.Millisecond
 	// maxIdle bounds the goroutines that a socket keeps between jobs. A new one would first have to grow its stack.
 	maxIdle = 64
 )
@@ -36,7 +35,7 @@ const (
 //
 // Invariant: while a job is waiting, a spare is on its way. The exception is a client that has one request at a time.
 // Such a lone request is served, and its reply sent, without a spare to read the socket. The spare comes when the
-// request waits for another goroutine, or after loneTime.
+// request waits for another goroutine, or when the alarm rings.
 type conn struct {
 	o      Options
 	ws     *websocket.Conn
@@ -47,6 +46,7 @@ type conn struct {
 	opened time.Duration // by boottime.Now, which goes on while the machine is suspended
 	sent   atomic.Bool   // a message has left since the last heartbeat
 	tasks  sync.WaitGroup
+	alarm  turn.Alarm // limits the time for which the lone request has no spare
 
 	// mu guards the fields below. Unless they say otherwise, the methods after finish require it, and release it
 	// while they do a job.
@@ -63,7 +63,6 @@ type conn struct {
 	spare      bool
 	reading    bool
 	sending    bool
-	timing     bool // a timer will summon the spare of the lone request
 	closing    bool // no request begins
 	closed     bool // the goroutines end
 	panicked   any  // what a handler has panicked with
@@ -77,6 +76,7 @@ func newConn(o Options, ws *websocket.Conn, raw net.Conn, upgrade *http.Request,
 	c := &conn{o: o, ws: ws, raw: raw, by: by, opened: boottime.Now(), unanswered: make(map[uint32]*exchange)}
 	c.summoned.L = &c.mu
 	c.progressed.L = &c.mu
+	c.alarm.Ring = c.relieve
 	ctx, cancel := context.WithCancel(context.WithValue(upgrade.Context(), connKey{}, c))
 	c.base, c.cancel = upgrade.WithContext(ctx), cancel
 	return c
@@ -211,7 +211,7 @@ func (c *conn) serve(x *exchange) {
 	c.unanswered[x.id] = x
 	if alone {
 		c.lone = x
-		c.timeLone()
+		c.alarm.Set()
 	} else {
 		c.summon()
 	}
@@ -227,20 +227,6 @@ func (c *conn) serve(x *exchange) {
 	c.lone = nil
 	c.emit(last)
 	delete(c.unanswered, x.id)
-}
-
-// timeLone limits the time for which the lone request has no spare. A timer for each request would wake a thread.
-func (c *conn) timeLone() {
-	if c.timing {
-		return
-	}
-	c.timing = true
-	time.AfterFunc(loneTime, func() {
-		c.mu.Lock()
-		c.timing = false
-		c.mu.Unlock()
-		c.relieve()
-	})
 }
 
 // relieve summons the spare of the lone request, if there is one. It takes c.mu itself.

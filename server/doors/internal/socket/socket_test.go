@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/protocol/callframe"
 	"github.com/locuskv/locus/internal/protocol/calltrace"
 	"github.com/locuskv/locus/internal/protocol/share"
@@ -143,7 +144,7 @@ func TestRequestAndReply(t *testing.T) {
 
 // The slow request is alone on its socket at first, so it runs on the goroutine that would read the next one.
 func TestNoRequestWaitsForASlowOne(t *testing.T) {
-	for name, extra := range map[string]time.Duration{"waits": 0, "computes": loneTime} {
+	for name, extra := range map[string]time.Duration{"waits": 0, "computes": turn.Limit} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
 				mux.HandleFunc("/slow", func(w http.ResponseWriter, r *http.Request) {
