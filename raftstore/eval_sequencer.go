@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
@@ -74,6 +75,17 @@ const retryAfter = 50 * time.Millisecond
 
 // fail completes a command with an error.
 func (c *command) fail(err error) { c.done(&locuspb.Response{Error: api.ToProto(err)}) }
+
+// mayRunFunction reports whether the evaluation of a command may run a user's function.
+func (c *command) mayRunFunction() bool {
+	switch c.req.GetOp().(type) {
+	case *locuspb.Request_Write, *locuspb.Request_Lock, *locuspb.Request_Unlock:
+		return false
+	case *locuspb.Request_Transact:
+		return message.Call(c.req) != nil
+	}
+	return true
+}
 
 // answer is an evaluated command with the response that it gets once its entry is applied.
 type answer struct {
@@ -273,6 +285,10 @@ func (q *sequencer) step() {
 	}
 	defer q.r.store.holds.Release(v.seq)
 	q.r.store.yield()
+	if q.delayed() && escapes(q.queue) { // slow calls, jobs and postponed commands may run functions (rule G3)
+		q.schedule()
+		return
+	}
 	if q.frozen {
 		q.stepFrozen(v, desc)
 		return
@@ -294,6 +310,10 @@ func (q *sequencer) step() {
 	cmds, more := q.take()
 	if len(cmds) == 0 {
 		q.awaitRound()
+		return
+	}
+	if slices.ContainsFunc(cmds, (*command).mayRunFunction) && escapes(q.queue) { // rule G3
+		q.putBack(cmds)
 		return
 	}
 	if cmds[0].change != nil {

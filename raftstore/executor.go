@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/raftstore/internal/workers"
 )
 
@@ -128,6 +129,7 @@ func (s *Store) tickAlarms() {
 // Pool is the Executor for production. It has a group of workers per kind of queue (see internal/workers).
 type Pool struct {
 	groups  [queueKinds]*workers.Group
+	turns   *turn.Turns
 	started time.Time
 }
 
@@ -145,6 +147,8 @@ type PoolOptions struct {
 	// ReadCall is the number of workers for read-only calls. Default max(1, GOMAXPROCS-1), because WebAssembly guests
 	// run on one processor less than there are.
 	ReadCall int
+	// Turns may run the steps of QueueRaft, QueueEval, QueueRead and QueueApply instead of a worker. It may be nil.
+	Turns *turn.Turns
 }
 
 // NewPool starts the workers. The caller must close the pool after its store has stopped.
@@ -156,9 +160,16 @@ func NewPool(o PoolOptions) *Pool {
 	setDefault(&o.Disk, 4)
 	setDefault(&o.Call, 64)
 	setDefault(&o.ReadCall, max(1, n-1))
-	p := &Pool{started: time.Now()}
-	for kind, count := range map[QueueKind]int{QueueRaft: o.Raft, QueueEval: o.Eval, QueueRead: o.Read, QueueLog: 1, QueueApply: 1, QueueDisk: o.Disk, QueueCall: o.Call, QueueReadCall: o.ReadCall} {
-		p.groups[kind] = workers.Start(count)
+	p := &Pool{turns: o.Turns, started: time.Now()}
+	p.groups = [queueKinds]*workers.Group{
+		QueueRaft:     workers.Start(o.Raft, o.Turns),
+		QueueEval:     workers.Start(o.Eval, o.Turns),
+		QueueRead:     workers.Start(o.Read, o.Turns),
+		QueueApply:    workers.Start(1, o.Turns),
+		QueueLog:      workers.Start(1, nil),
+		QueueDisk:     workers.Start(o.Disk, nil),
+		QueueCall:     workers.Start(o.Call, nil),
+		QueueReadCall: workers.Start(o.ReadCall, nil),
 	}
 	return p
 }
@@ -169,7 +180,21 @@ func (p *Pool) NewQueue(kind QueueKind) Queue { return p.groups[kind].NewQueue()
 // Go implements Executor.
 func (p *Pool) Go(kind QueueKind, step func()) { p.groups[kind].NewQueue().Post(step) }
 
-func (p *Pool) turns(kind QueueKind) uint64 { return p.groups[kind].Turns() }
+func (p *Pool) visits(kind QueueKind) uint64 { return p.groups[kind].Visits() }
+
+// escapes is workers.Queue.Escape for a queue of any Executor. Only those of a Pool take part in turns.
+func escapes(q Queue) bool {
+	own, ok := q.(*workers.Queue)
+	return ok && own.Escape()
+}
+
+// beginTurn is workers.Queue.BeginTurn for a queue of any Executor.
+func (s *Store) beginTurn(q Queue) {
+	pool, _ := s.exec.(*Pool)
+	if own, ok := q.(*workers.Queue); ok && pool != nil {
+		own.BeginTurn(pool.turns)
+	}
+}
 
 // Elapsed implements Timer.
 func (p *Pool) Elapsed() time.Duration { return time.Since(p.started) }
@@ -177,7 +202,7 @@ func (p *Pool) Elapsed() time.Duration { return time.Since(p.started) }
 // After implements Timer.
 func (p *Pool) After(d time.Duration, step func()) { time.AfterFunc(d, step) }
 
-// Close waits for the workers to end their turns, of a few steps each. All other steps are dropped.
+// Close waits for the workers to end their visits, of a few steps each. All other steps are dropped.
 func (p *Pool) Close() {
 	for _, g := range p.groups {
 		g.Close()

@@ -54,7 +54,7 @@ type flowControl struct {
 
 	log, apply, read *stall.Stage
 	backlogs         map[*stall.Stage]int64 // for stages that hold entries: received when their probe was posted
-	readTurns        uint64                 // of the read workers, at the last check
+	readVisits       uint64                 // of the read workers, at the last check
 	readBusy         time.Duration          // how long the probe of reads had waited when they last made progress
 	health           flow.Health
 	shed             rotation // of shedLeases
@@ -128,9 +128,9 @@ func (s *Store) tickFlow() {
 // readsBlocked returns for how long reads have waited without any progress. A long queue that advances is overload, which
 // would follow the leases: stores would pass them around for ever, each adding the work of taking over.
 func (f *flowControl) readsBlocked(exec Executor) time.Duration {
-	if pool, ok := exec.(interface{ turns(QueueKind) uint64 }); ok {
-		if turns := pool.turns(QueueRead); turns != f.readTurns || f.read.Wait() == 0 {
-			f.readTurns, f.readBusy = turns, f.read.Wait()
+	if pool, ok := exec.(interface{ visits(QueueKind) uint64 }); ok {
+		if visits := pool.visits(QueueRead); visits != f.readVisits || f.read.Wait() == 0 {
+			f.readVisits, f.readBusy = visits, f.read.Wait()
 		}
 	}
 	return f.read.Wait() - f.readBusy

@@ -64,7 +64,7 @@ type advancing struct {
 	taken uint64
 }
 
-func (a *advancing) turns(QueueKind) uint64 { return a.taken }
+func (a *advancing) visits(QueueKind) uint64 { return a.taken }
 
 // TestOverloadedReadsKeepTheirLeases: the reads would follow the leases, and the stores would pass those around for ever.
 func TestOverloadedReadsKeepTheirLeases(t *testing.T) {

@@ -23,8 +23,10 @@ import (
 	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/base/tlsfiles"
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -141,6 +143,8 @@ type node struct {
 	guard      *rpc.Guard
 	creds      peerCredentials
 	grpc       *grpc.Server
+	frames     frames.Door
+	turns      *turn.Turns
 	http       *http.Server
 	web        machine.Listener
 	doorClient *doors.Client
@@ -300,8 +304,9 @@ func (n *node) serve(context.Context) error {
 	n.alerts.Watch(calls.Usage)
 	n.activity = activity.New(n.ident.StoreID, n.cmap.Named)
 	n.wg.Go(func() { n.activity.Run(n.background) })
+	creds = n.activity.Credentials(n.frames.Credentials(creds))
 	n.grpc = grpc.NewServer(slices.Concat(
-		rpc.ServerOptions(n.activity.Credentials(creds)), n.guard.Options(), activity.Options(), n.checker.Options(), calls.Options(),
+		rpc.ServerOptions(creds), n.guard.Options(), activity.Options(), n.checker.Options(), calls.Options(),
 	)...)
 	authpb.RegisterAuthServer(n.grpc, &authService{n: n})
 	locuspb.RegisterLocusServer(n.grpc, &locusService{Service: &n.fnService, n: n})

@@ -12,9 +12,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/internal/protocol/tunnel"
 	"github.com/locuskv/locus/server/internal/peers/watchdog"
 )
@@ -49,6 +51,8 @@ const (
 type DetourOptions struct {
 	// Dial makes a direct connection.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Credentials are those of side connections (package frames). Without them, all streams stay on gRPC.
+	Credentials credentials.TransportCredentials
 	// Members returns the addresses of the other members that may be alive.
 	Members func() map[ids.StoreID]string
 	Log     *slog.Logger
@@ -81,11 +85,7 @@ func (p *Pool) Dial(ctx context.Context, address string) (net.Conn, error) {
 // dialClass is Dial for a connection of the pool. Writes on that of heartbeats raise no doubt, because the watchdog sees
 // all its calls, and its keepalives would cause pings that keep it open for ever.
 func (p *Pool) dialClass(ctx context.Context, address string, class Class) (net.Conn, error) {
-	doubt := func() {
-		if store, relays := p.members(address); store != 0 && len(relays) > 0 {
-			p.watchdog.Doubt(address)
-		}
-	}
+	doubt := func() { p.doubt(address) }
 	silence := time.AfterFunc(watchdog.PingAfter, doubt)
 	defer silence.Stop()
 	for {
@@ -102,6 +102,31 @@ func (p *Pool) dialClass(ctx context.Context, address string, class Class) (net.
 			return nil, err
 		}
 	}
+}
+
+// doubt has a peer pinged, if there could be a detour to it.
+func (p *Pool) doubt(address string) {
+	if store, relays := p.members(address); store != 0 && len(relays) > 0 {
+		p.watchdog.Doubt(address)
+	}
+}
+
+// Frames returns the dialer for the side connection of a new stream, or nil if the stream is tunneled. Like the stream's
+// own connection, a side connection for requests reports silence, and ends with its path.
+func (p *Pool) Frames(address string, class Class) *frames.Dialer {
+	if p.detours.Credentials == nil {
+		return nil
+	}
+	d := &frames.Dialer{Address: address, Credentials: p.detours.Credentials, Dial: p.detours.Dial}
+	if class == Raft {
+		return d
+	}
+	way := p.current(address)
+	if way.relay != "" {
+		return nil
+	}
+	d.Wrap = func(conn net.Conn) net.Conn { return watch(way.inUse, conn, func() { p.doubt(address) }) }
+	return d
 }
 
 // dial gives up when the path is left.

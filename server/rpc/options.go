@@ -11,16 +11,17 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/frames"
 )
 
 const (
 	// MaxMessage is the largest message that is sent. Scans answer with 1 MiB, Raft frames and snapshot chunks
 	// stay at 4 MiB; gRPC's own default of 4 MiB would leave them no room.
 	MaxMessage = api.MaxMessage
-	// maxReceived is the largest message that a node accepts: the largest that clients of the first release send.
+	// maxReceived is the largest message that a node accepts.
 	// Above api.MaxRequest, a single request in it is refused with an error of its own. If gRPC refused the message,
 	// it would end the stream with all other requests on it.
-	maxReceived = 33 << 20
+	maxReceived = frames.MaxMessage
 
 	// The flow-control windows are static: a stream may have 4 MiB in flight and a connection 16 MiB, so that a
 	// stalled stream can't use up its connection's window. gRPC's bandwidth estimation would cost pings and start

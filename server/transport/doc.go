@@ -1,4 +1,5 @@
-// Package transport carries Raft messages and snapshots between stores over gRPC.
+// Package transport carries Raft messages and snapshots between stores. Snapshots use gRPC, and so does a Raft
+// stream until it moves to a side connection (package frames).
 //
 // Outgoing (Transport, which implements raftstore.Transport):
 //

@@ -3,13 +3,16 @@ package transport
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/frames"
 )
 
 // Pauses between attempts to reach a peer. The longest is below an election timeout, so that a node that returns hears
@@ -21,9 +24,10 @@ const (
 
 // peer sends messages to one store, in order.
 type peer struct {
-	t    *Transport
-	to   ids.StoreID
-	wake chan struct{} // holds a token while the queue may be non-empty
+	t      *Transport
+	to     ids.StoreID
+	sender *frames.Sender
+	frames atomic.Int64 // sent on the present stream
 
 	mu struct {
 		sync.Mutex
@@ -33,7 +37,9 @@ type peer struct {
 }
 
 func newPeer(t *Transport, to ids.StoreID) *peer {
-	return &peer{t: t, to: to, wake: make(chan struct{}, 1)}
+	p := &peer{t: t, to: to}
+	p.sender = frames.NewSender(p.nextFrame, t.o.Turns)
+	return p
 }
 
 // envelopeBytes is about what an envelope takes in memory and on the wire.
@@ -66,7 +72,7 @@ func (p *peer) enqueue(envelopes []*locuspb.RaftEnvelope) {
 		}
 	}
 	p.mu.Unlock()
-	mailbox.Signal(p.wake)
+	p.sender.Signal()
 }
 
 // take removes a frame's worth from the front of the queue.
@@ -86,9 +92,7 @@ func (p *peer) take() []*locuspb.RaftEnvelope {
 	out := p.mu.queue[:n:n]
 	p.mu.queue = p.mu.queue[n:]
 	p.mu.bytes -= bytes
-	if len(p.mu.queue) > 0 {
-		mailbox.Signal(p.wake)
-	} else {
+	if len(p.mu.queue) == 0 {
 		p.mu.queue = nil
 	}
 	return out
@@ -109,7 +113,8 @@ func (p *peer) run() {
 		if !first {
 			p.t.count.reconnects.Add(1)
 		}
-		sent, err := p.stream()
+		err := p.stream()
+		sent := p.frames.Swap(0)
 		if p.t.ctx.Err() != nil {
 			return
 		}
@@ -130,66 +135,41 @@ func (p *peer) waitForWork() bool {
 	select {
 	case <-p.t.ctx.Done():
 		return false
-	case <-p.wake:
-		mailbox.Signal(p.wake)
+	case <-p.sender.Woken:
+		p.sender.Wake()
 		return true
 	}
 }
 
 // stream sends frames over one stream until it breaks.
-func (p *peer) stream() (sent int, err error) {
+func (p *peer) stream() error {
 	conn, err := p.t.o.Dialer.Connection(p.to, false)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	ctx, cancel := context.WithCancel(p.t.ctx)
-	defer cancel()
-	stream, err := locuspb.NewNodeClient(conn).Raft(ctx)
-	if err != nil {
-		return 0, err
-	}
-	// The receiver answers only when it ends the stream. Waiting for that answer detects a broken stream even while
-	// nothing is being sent.
-	broken := make(chan error, 1)
-	p.t.wg.Go(func() { broken <- stream.RecvMsg(new(locuspb.RaftAck)) })
-	for {
-		select {
-		case err := <-broken:
-			return sent, err
-		case <-p.t.ctx.Done():
-			return sent, ErrClosed
-		case <-p.wake:
-		}
-		envelopes := p.take()
-		if len(envelopes) == 0 {
-			continue
-		}
-		if err := p.sendFrame(stream, envelopes); err != nil {
-			p.t.count.dropped.Add(uint64(len(envelopes)))
-			select {
-			case err = <-broken: // has the reason; Send returns io.EOF only
-			case <-time.After(maxBackoff):
-			}
-			return sent, err
-		}
-		sent++
-	}
+	return frames.Call{
+		Open:   func(ctx context.Context) (grpc.ClientStream, error) { return locuspb.NewNodeClient(conn).Raft(ctx) },
+		Dialer: p.t.o.Frames(p.to),
+		Sender: p.sender,
+		// The receiver answers only when it ends the stream. Waiting for that empty answer detects a broken stream even
+		// while nothing is being sent.
+		Receive: func(_ context.Context, from frames.Source) error { return from.Recv(new(locuspb.RaftFrame)) },
+	}.Run(p.t.ctx)
 }
 
-type frameSender interface {
-	Send(*locuspb.RaftFrame) error
-}
-
-func (p *peer) sendFrame(stream frameSender, envelopes []*locuspb.RaftEnvelope) error {
+// nextFrame returns the next frame, or nil.
+func (p *peer) nextFrame() frames.Message {
+	envelopes := p.take()
+	if len(envelopes) == 0 {
+		return nil
+	}
 	frame := &locuspb.RaftFrame{
 		ClusterId: p.t.o.ClusterID, FromStore: uint64(p.t.o.Self), ToStore: uint64(p.to),
 		Clock: uint64(p.t.o.Clock.Hint()), Envelopes: envelopes,
 	}
-	if err := stream.Send(frame); err != nil {
-		return err
-	}
+	p.frames.Add(1)
 	p.t.count.frames.Add(1)
 	p.t.count.sent.Add(uint64(len(envelopes)))
 	p.t.count.bytes.Add(uint64(frame.SizeVT()))
-	return nil
+	return frame
 }

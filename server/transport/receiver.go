@@ -13,8 +13,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -34,6 +36,10 @@ type Receiver struct {
 	Clock     *hlc.Clock
 	Store     Store
 	Logger    *slog.Logger
+	// Frames offers side connections to the streams, and Turns lets their readers run what follows from a lone message.
+	// Both are optional.
+	Frames *frames.Door
+	Turns  *turn.Turns
 
 	incoming  atomic.Int64
 	clockSkew atomic.Uint64
@@ -44,26 +50,27 @@ func (r *Receiver) ClockRefusals() uint64 { return r.clockSkew.Load() }
 
 // Raft delivers frames until the sender ends the stream.
 func (r *Receiver) Raft(stream grpc.ClientStreamingServer[locuspb.RaftFrame, locuspb.RaftAck]) error {
-	for {
-		frame, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return stream.SendAndClose(&locuspb.RaftAck{})
-		}
-		if err != nil {
-			return err
-		}
-		if err := r.check(frame.ClusterId, frame.ToStore); err != nil {
-			return err
-		}
-		// A clock that is too far ahead does not advance this one, but the messages are accepted all the same: refusing
-		// them would isolate the replicas (rule C4).
-		if err := r.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil {
-			if r.clockSkew.Add(1)%1024 == 1 {
-				r.Logger.Warn("a store's clock is too far ahead", "store", frame.FromStore, "error", err)
-			}
-		}
-		r.Store.HandleRaft(ids.StoreID(frame.FromStore), frame.Envelopes)
+	count := func(frame *locuspb.RaftFrame) int { return len(frame.Envelopes) }
+	err := frames.Receive(r.Frames.Accept(stream), r.Turns, count, r.deliver)
+	if errors.Is(err, io.EOF) {
+		return stream.SendAndClose(&locuspb.RaftAck{})
 	}
+	return err
+}
+
+func (r *Receiver) deliver(frame *locuspb.RaftFrame) error {
+	if err := r.check(frame.ClusterId, frame.ToStore); err != nil {
+		return err
+	}
+	// A clock that is too far ahead does not advance this one, but the messages are accepted all the same: refusing
+	// them would isolate the replicas (rule C4).
+	if err := r.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil {
+		if r.clockSkew.Add(1)%1024 == 1 {
+			r.Logger.Warn("a store's clock is too far ahead", "store", frame.FromStore, "error", err)
+		}
+	}
+	r.Store.HandleRaft(ids.StoreID(frame.FromStore), frame.Envelopes)
+	return nil
 }
 
 // check refuses messages for another cluster or store, which arrive after an address was reused, for example.

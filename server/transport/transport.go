@@ -12,8 +12,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -40,6 +42,9 @@ type Options struct {
 	Dialer    Dialer
 	Clock     *hlc.Clock
 	Logger    *slog.Logger
+	// Frames returns the dialer of side connections to a store, or nil. Turns may send messages. Both are optional.
+	Frames func(to ids.StoreID) *frames.Dialer
+	Turns  *turn.Turns
 	// QueueBytes bounds what waits for one peer; FrameBytes bounds one frame.
 	QueueBytes, FrameBytes int64
 	// Snapshots is how many are sent at a time; SnapshotRate is bytes per second over all of them.
@@ -52,6 +57,9 @@ func (o Options) withDefaults() Options {
 	o.FrameBytes = cmp.Or(o.FrameBytes, DefaultFrameBytes)
 	o.SnapshotRate = cmp.Or(o.SnapshotRate, DefaultSnapshotRate)
 	o.Snapshots = cmp.Or(o.Snapshots, DefaultSnapshots)
+	if o.Frames == nil {
+		o.Frames = func(ids.StoreID) *frames.Dialer { return nil }
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/frames"
 )
 
 // Sizes of connections. The largest response frame has one page of a scan (8 MiB) and some smaller responses.
@@ -142,6 +143,14 @@ func (c *Conns) dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	return &bufferedConn{Conn: &countingConn{Conn: conn, traffic: &c.traffic}}, nil
+}
+
+// sideDialer returns the dialer of side connections to an address.
+func (c *Conns) sideDialer(addr string) *frames.Dialer {
+	return &frames.Dialer{
+		Address: addr, Credentials: c.o.Credentials, Dial: c.o.Dial,
+		Wrap: func(conn net.Conn) net.Conn { return &countingConn{Conn: conn, traffic: &c.traffic} },
+	}
 }
 
 // get returns the connection to an address. It may not be established yet.

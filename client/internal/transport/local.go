@@ -32,16 +32,29 @@ func (l *link) serveLocal(ctx context.Context, local *rawclient.Local) (err erro
 	l.setLocal(send)
 	defer l.setLocal(nil)
 
-	_ = l.send(ctx, func(frame *locuspb.BatchRequest) error { // it fails only when ctx has ended
-		for _, req := range frame.Requests {
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-l.sender.Woken:
+			l.passQueue(send)
+		}
+	}
+}
+
+// passQueue passes the queued requests to the node in this process.
+func (l *link) passQueue(send rawclient.Send) {
+	d := l.node.d
+	for frame := l.take(nil); len(frame) > 0; frame = l.take(frame[:0]) {
+		l.waiting.Add(1 - int32(len(frame)))
+		for _, req := range frame {
 			d.mu.Lock()
 			caller := d.contextOf(req)
 			d.mu.Unlock()
 			send(req, rawclient.Caller{Context: caller})
 		}
-		return nil
-	})
-	return context.Cause(ctx)
+		l.waiting.Add(-1)
+	}
 }
 
 func (l *link) setLocal(send rawclient.Send) {

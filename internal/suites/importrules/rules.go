@@ -95,7 +95,10 @@ var bans = []ban{
 			"placement", "raftstore/internal", "raftstore/rowcache", "raftstore/storesim", "server/events", "server/history", "server/jobs",
 			"bench/history", "bench/load", "bench/tpcc/app",
 		},
-		except:  []string{"internal/protocol/tunnel", "bench/load/children", "bench/load/locusload", "bench/load/sidebyside"},
+		except: []string{
+			"internal/protocol/tunnel", "internal/protocol/frames",
+			"bench/load/children", "bench/load/locusload", "bench/load/sidebyside",
+		},
 		because: "it does no I/O, so that simulations and guests can run it",
 	},
 	{
@@ -131,7 +134,13 @@ var owners = []owner{
 	},
 	{imports: []string{"github.com/tidwall/gjson"}, components: []string{"udf/operators", "server/doors/http", "cmd/locus/internal/files/parquetfile"}},
 	{imports: []string{"github.com/parquet-go", "github.com/pierrec/lz4"}, components: []string{"cmd/locus/internal/files/parquetfile"}},
-	{imports: []string{grpc}, components: []string{"api", "client", "server", "cmd", "bench", "internal/base/tlsfiles", "internal/protocol/tunnel"}, tests: true},
+	{
+		imports: []string{grpc}, tests: true,
+		components: []string{
+			"api", "client", "server", "cmd", "bench",
+			"internal/base/tlsfiles", "internal/protocol/tunnel", "internal/protocol/frames",
+		},
+	},
 	{
 		imports:    []string{"go.opentelemetry.io"},
 		components: []string{"client/otellocus", "server", "cmd/locus/internal/commands/startcmd/otlp", "examples/tracing"}, tests: true,

@@ -11,7 +11,7 @@ import (
 // Steps of one queue run one after another and in order, on whatever workers.
 func TestAQueueKeepsItsOrder(t *testing.T) {
 	const queues, steps = 8, 1000
-	g := Start(4)
+	g := Start(4, nil)
 	defer g.Close()
 	var all sync.WaitGroup
 	var got [queues][]int // each is written by the steps of one queue only, without a lock
@@ -37,17 +37,17 @@ func TestAQueueKeepsItsOrder(t *testing.T) {
 
 // A queue with many steps does not keep a worker from the other queues.
 func TestQueuesTakeTurns(t *testing.T) {
-	g := Start(1)
+	g := Start(1, nil)
 	defer g.Close()
 	long, short := g.NewQueue(), g.NewQueue()
 	begin, done := make(chan struct{}), make(chan struct{})
 	before := 0 // steps of long before the one of short; only the one worker accesses it
 	long.Post(func() { <-begin })
-	for range 10 * stepsPerTurn {
+	for range 10 * stepsPerVisit {
 		long.Post(func() { before++ })
 	}
 	short.Post(func() {
-		if before != stepsPerTurn-1 {
+		if before != stepsPerVisit-1 {
 			t.Errorf("%d steps ran before the other queue's", before)
 		}
 		close(done)
@@ -58,7 +58,7 @@ func TestQueuesTakeTurns(t *testing.T) {
 
 // Close waits for the step that runs, and drops those of other queues. Steps that are posted later are dropped, too.
 func TestCloseWaitsForRunningSteps(t *testing.T) {
-	g := Start(1)
+	g := Start(1, nil)
 	q, other := g.NewQueue(), g.NewQueue()
 	running, end := make(chan struct{}), make(chan struct{})
 	var ended, dropped atomic.Bool
@@ -92,7 +92,7 @@ func TestCloseWaitsForRunningSteps(t *testing.T) {
 
 // TestQueueReusesItsMemory: a queue that is never empty does not grow with the number of steps that have run.
 func TestQueueReusesItsMemory(t *testing.T) {
-	q := Start(1).NewQueue()
+	q := Start(1, nil).NewQueue()
 	q.g.Close()
 	for range 3 {
 		q.Post(func() {})
@@ -110,7 +110,7 @@ func TestQueueReusesItsMemory(t *testing.T) {
 
 // TestCloseWaitsForHandedSteps: they run in goroutines of other groups.
 func TestCloseWaitsForHandedSteps(t *testing.T) {
-	g := Start(1)
+	g := Start(1, nil)
 	q := g.NewQueue()
 	started := make(chan bool)
 	release := make(chan bool)

@@ -15,16 +15,16 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/boottime"
-	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
-// Bounds of one Batch stream. When they are reached, the node stops reading from the stream, and HTTP/2's flow
-// control stops the client.
+// Bounds of one Batch stream. When they are reached, the node stops reading from the stream, and the flow control of
+// HTTP/2 or TCP stops the client.
 const (
 	// StreamRequests bounds the ordinary requests that are in flight.
 	StreamRequests = 1024
@@ -48,7 +48,7 @@ const (
 // which they are ready. A frame holds the answers that became ready while the previous frame was being sent.
 type batchStream struct {
 	d      *Dispatcher
-	stream locuspb.Locus_BatchServer // nil for a local stream, which uses neither wake nor mu.done
+	sender *frames.Sender // nil for a local stream, which does not use mu.done either
 	from   Origin
 	// execute is dispatch, behind the check of the caller's permissions.
 	execute authorize.Executor
@@ -60,7 +60,6 @@ type batchStream struct {
 	bytes    *semaphore.Weighted
 	pages    pagePacer
 	watches  *share.Account // of shares.watchBytes; a request whose stream ends may never be answered
-	wake     chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -87,11 +86,11 @@ const (
 	slots
 )
 
-func newBatchStream(d *Dispatcher, stream locuspb.Locus_BatchServer, from Origin) *batchStream {
+func newBatchStream(d *Dispatcher, from Origin) *batchStream {
 	return &batchStream{
-		d: d, stream: stream, from: from,
+		d: d, from: from,
 		requests: semaphore.NewWeighted(StreamRequests), bytes: semaphore.NewWeighted(streamBytes),
-		waits: semaphore.NewWeighted(streamWaits), wake: make(chan struct{}, 1),
+		waits: semaphore.NewWeighted(streamWaits),
 	}
 }
 
@@ -100,20 +99,25 @@ type Guard func(ctx context.Context, next authorize.Executor) authorize.Executor
 
 // Serve serves a Batch stream. It runs until the client has ended the stream and all requests but the parked ones are
 // answered, or until the stream breaks.
-func (d *Dispatcher) Serve(stream locuspb.Locus_BatchServer, from Origin, guard Guard) error {
-	b := newBatchStream(d, stream, from)
-	ctx, cancel := context.WithCancel(stream.Context())
+func (d *Dispatcher) Serve(call locuspb.Locus_BatchServer, from Origin, guard Guard) error {
+	b, stream := newBatchStream(d, from), d.c.Frames.Accept(call)
+	ctx, cancel := context.WithCancel(call.Context())
 	ctx = b.open(ctx, guard)
 	defer b.watches.Close()
 	defer cancel()
+	b.sender = frames.NewSender(func() frames.Message { return b.nextFrame(ctx) }, d.c.Turns)
 	sent := make(chan error, 1)
 	go func() {
-		err := b.send(ctx)
+		err := b.sender.Serve(ctx, stream)
 		cancel() // if no answer can be sent, reading stops too
 		sent <- err
 	}()
-	err := b.receive(ctx)
-	if err == nil {
+
+	count := func(frame *locuspb.BatchRequest) int { return len(frame.Requests) }
+	err := frames.Receive(stream, d.c.Turns, count, func(frame *locuspb.BatchRequest) error {
+		return b.receive(ctx, frame, stream.Idle())
+	})
+	if errors.Is(err, io.EOF) {
 		// All slots are free once everything is answered that is not parked.
 		err = b.requests.Acquire(ctx, StreamRequests)
 	}
@@ -139,31 +143,30 @@ func streamEnd(ctx context.Context) <-chan struct{} {
 	return end
 }
 
-// receive dispatches requests. It returns nil when the client has ended its side of the stream.
-func (b *batchStream) receive(ctx context.Context) error {
-	for {
-		frame, err := b.stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
+// receive dispatches the requests of a frame. If no further frame has arrived, it also sends the answers that are ready.
+func (b *batchStream) receive(ctx context.Context, frame *locuspb.BatchRequest, idle bool) error {
+	clockErr, arrived := b.d.c.Clock.Update(hlc.Timestamp(frame.Clock)), time.Duration(0)
+	b.received.Store(int64(b.d.c.Tracker.Now()))
+	b.cork(true)
+	for _, req := range frame.Requests {
+		used, err := b.enter(ctx, req)
 		if err != nil {
 			return err
 		}
-		clockErr, arrived := b.d.c.Clock.Update(hlc.Timestamp(frame.Clock)), time.Duration(0)
-		b.received.Store(int64(b.d.c.Tracker.Now()))
-		b.cork(true)
-		for _, req := range frame.Requests {
-			used, err := b.enter(ctx, req)
-			if err != nil {
-				return err
-			}
-			if arrived == 0 && req.GetGet() != nil {
-				arrived = boottime.Now() // for all gets of the frame
-			}
-			b.start(ctx, req, used, clockErr, arrived, func(resp *locuspb.Response) { b.answer(resp, used) })
+		if arrived == 0 && req.GetGet() != nil {
+			arrived = boottime.Now() // for all gets of the frame
 		}
-		b.cork(false)
+		b.start(ctx, req, used, clockErr, arrived, func(resp *locuspb.Response) { b.answer(resp, used) })
 	}
+
+	switch {
+	case !b.cork(false):
+	case idle:
+		b.sender.Run()
+	default:
+		b.sender.Wake()
+	}
+	return nil
 }
 
 // enter unwraps a request with an idempotency key, and waits until the stream has room for it or ctx ends.
@@ -234,19 +237,18 @@ func (b *batchStream) admit(ctx context.Context, bound *semaphore.Weighted, n in
 	if bound.TryAcquire(n) {
 		return nil
 	}
-	b.cork(false)
+	if b.cork(false) {
+		b.sender.Wake()
+	}
 	return bound.Acquire(ctx, n)
 }
 
-// cork holds answers back, or releases them.
-func (b *batchStream) cork(corked bool) {
+// cork holds answers back, or releases them. It reports whether any are waiting.
+func (b *batchStream) cork(corked bool) bool {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.mu.corked = corked
-	waiting := !corked && len(b.mu.done) > 0
-	b.mu.Unlock()
-	if waiting {
-		mailbox.Signal(b.wake)
-	}
+	return len(b.mu.done) > 0
 }
 
 // weightOf estimates the memory that a request occupies until it is answered.
@@ -333,30 +335,19 @@ func (b *batchStream) answer(resp *locuspb.Response, used occupied) {
 	corked := b.mu.corked
 	b.mu.Unlock()
 	if !corked {
-		mailbox.Signal(b.wake)
+		b.sender.Signal()
 	}
 }
 
-// send sends frames until ctx ends.
-func (b *batchStream) send(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-b.wake:
-		}
-		for {
-			responses, used := b.take()
-			if len(responses) == 0 {
-				break
-			}
-			err := b.stream.Send(&locuspb.BatchResponse{Clock: uint64(b.d.c.Clock.Hint()), Responses: responses})
-			b.release(used)
-			if err != nil {
-				return err
-			}
-		}
+// nextFrame returns the next frame of answers, or nil. A stream that has ended, for example because its user has lost a
+// permission, sends nothing more (rule U10).
+func (b *batchStream) nextFrame(ctx context.Context) frames.Message {
+	responses, used := b.take()
+	if len(responses) == 0 || ctx.Err() != nil {
+		return nil
 	}
+	b.release(used) // the sender takes no further frame before this one is sent
+	return &locuspb.BatchResponse{Clock: uint64(b.d.c.Clock.Hint()), Responses: responses}
 }
 
 // occupied is what a request, or the requests of a frame of answers, occupy until the answers are sent.

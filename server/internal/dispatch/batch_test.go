@@ -236,7 +236,7 @@ func TestBatchRefusesWhatIsTooLarge(t *testing.T) {
 
 // A stream that has no slot for another parked request passes it on as an ordinary one.
 func TestAStreamBoundsItsWaits(t *testing.T) {
-	b := newBatchStream(&Dispatcher{}, nil, FromClient)
+	b := newBatchStream(&Dispatcher{}, FromClient)
 	for i := range streamWaits + 1 {
 		task := &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, WaitMs: 1000}
 		require.Equal(t, i < streamWaits, b.slotOf(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}) == slotWait)
@@ -247,7 +247,7 @@ func TestAStreamBoundsItsWaits(t *testing.T) {
 // A parked request outlives its stream, and then counts toward no bound of bytes. So a large one is not parked: a client
 // that opened stream after stream made a node keep up to 16,384 requests of 16 MiB.
 func TestLargeRequestsAreNotParked(t *testing.T) {
-	b := newBatchStream(&Dispatcher{}, nil, FromClient)
+	b := newBatchStream(&Dispatcher{}, FromClient)
 	for argument, want := range map[int]bool{0: true, 1 << 20: false} {
 		task := &locuspb.TaskRequest{
 			Action: locuspb.TaskRequest_GET, WaitMs: 1000, Key: make([]byte, keys.MaxKeyLen), Task: &locuspb.Task{Argument: make([]byte, argument)},

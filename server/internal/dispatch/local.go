@@ -21,7 +21,7 @@ var expired = func() context.Context {
 // Both are copied. The node modifies requests, for example in BindSessions, and the client may send a request again. A
 // response may point into the store's caches.
 func (d *Dispatcher) OpenLocal(ctx context.Context, guard Guard, deliver func(*locuspb.Response)) rawclient.Send {
-	b := newBatchStream(d, nil, FromClient)
+	b := newBatchStream(d, FromClient)
 	ctx = b.open(ctx, guard)
 	context.AfterFunc(ctx, b.watches.Close)
 

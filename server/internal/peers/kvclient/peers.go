@@ -11,8 +11,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/peers/watchdog"
 	"github.com/locuskv/locus/server/rpc"
@@ -30,6 +32,8 @@ type Peers struct {
 	Local func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
 	// Hint returns the address that a store's node announces in gossip; may be nil.
 	Hint func(ids.StoreID) (string, bool)
+	// Turns may send the requests of transactions, and run what follows from their responses; may be nil.
+	Turns *turn.Turns
 }
 
 // Address returns the gRPC address of a store's node.
@@ -71,6 +75,15 @@ func (p *Peers) ConnectOn(store ids.StoreID, class rpc.Class) (grpc.ClientConnIn
 	return p.Watchdog.Conn(address, conn), nil
 }
 
+// Frames returns the dialer of side connections to a store, or nil.
+func (p *Peers) Frames(store ids.StoreID, class rpc.Class) *frames.Dialer {
+	address, err := p.Address(store)
+	if err != nil {
+		return nil
+	}
+	return p.Pool.Frames(address, class)
+}
+
 // Hangs reports whether a store is known to answer no ping (rule L32).
 func (p *Peers) Hangs(store ids.StoreID) bool {
 	address, err := p.Address(store)
@@ -88,15 +101,47 @@ func (p *Peers) Do(ctx context.Context, store ids.StoreID, reqs []*locuspb.Reque
 		return nil, err
 	}
 	responses := make([]*locuspb.Response, len(reqs))
-	s := &stream{peers: p, to: store} // not shared, so that the store's work ends with ctx
-	for i, r := range reqs {
-		r.Id = uint64(i + 1)
-		s.add(r, func(resp *locuspb.Response) { responses[i] = resp })
-	}
-	if err := p.Watchdog.Call(ctx, address, s.run); err != nil {
+	exchange := func(ctx context.Context) error { return p.exchange(ctx, store, reqs, responses) }
+	if err := p.Watchdog.Call(ctx, address, exchange); err != nil {
 		return nil, AsRetryable(ctx, err)
 	}
 	return responses, nil
+}
+
+// exchange sends requests in one frame, and fills in their responses. It has a stream of its own, so that the store's work
+// ends with ctx.
+func (p *Peers) exchange(ctx context.Context, to ids.StoreID, reqs []*locuspb.Request, responses []*locuspb.Response) error {
+	conn, err := p.Connect(to)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	batch, err := locuspb.NewLocusClient(conn).Batch(ctx)
+	if err != nil {
+		return err
+	}
+	for i, r := range reqs {
+		r.Id = uint64(i + 1)
+	}
+	_ = batch.Send(&locuspb.BatchRequest{Clock: uint64(p.Clock.Hint()), Requests: reqs}) // Recv fails too, with the reason
+
+	for missing := len(reqs); missing > 0; {
+		frame, err := batch.Recv()
+		if err != nil {
+			return err
+		}
+		if err := p.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil {
+			return err
+		}
+		for _, resp := range frame.Responses {
+			if i := resp.Id - 1; i < uint64(len(reqs)) && responses[i] == nil {
+				responses[i] = resp
+				missing--
+			}
+		}
+	}
+	return nil
 }
 
 // doLocal executes requests on this node. A store that is stopping may leave some unanswered, so it also waits for

@@ -7,12 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/rpc"
 )
 
 const (
@@ -24,35 +27,37 @@ const (
 	maxFrameBytes = 4 << 20
 )
 
-// stream is a Batch stream to another store. Unless it is shared, it sends one frame and ends with the last answer.
+// stream is a Batch stream to another store that stays open for the requests of transactions. A frame batches all that
+// arrived while the previous one was being sent.
 //
-// A shared stream stays open for the requests of transactions, and a frame batches all that arrived while the previous one
-// was being sent. Its frames have no clock, and it uses answers whose clock is too far ahead. A store refuses a frame with
-// such a clock, but must accept the message that releases a lock.
+// Its frames have no clock, and it uses answers whose clock is too far ahead. A store refuses a frame with such a clock,
+// but must accept the message that releases a lock.
 type stream struct {
 	peers  *Peers
 	to     ids.StoreID
-	shared bool
-	wake   chan struct{} // nil unless shared
+	sender *frames.Sender
 
 	mu      sync.Mutex
 	unsent  []*locuspb.Request
 	waiting map[uint64]func(*locuspb.Response) // by the id of the request
 }
 
-// add queues a request, whose id must be unique on the stream. It returns false if a shared stream is full.
+func newStream(peers *Peers, to ids.StoreID) *stream {
+	s := &stream{peers: peers, to: to, waiting: make(map[uint64]func(*locuspb.Response))}
+	s.sender = frames.NewSender(s.nextFrame, peers.Turns)
+	return s
+}
+
+// add queues a request, whose id must be unique on the stream. It returns false if the stream is full.
 func (s *stream) add(req *locuspb.Request, done func(*locuspb.Response)) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.shared && len(s.unsent) >= maxUnsent {
+	if len(s.unsent) >= maxUnsent {
 		return false
-	}
-	if s.waiting == nil {
-		s.waiting = make(map[uint64]func(*locuspb.Response))
 	}
 	s.unsent = append(s.unsent, req)
 	s.waiting[req.Id] = done
-	mailbox.Signal(s.wake)
+	s.sender.Signal()
 	return true
 }
 
@@ -65,57 +70,38 @@ func (s *stream) remove(id uint64) func(*locuspb.Response) {
 	return done
 }
 
-// run opens the stream, sends the requests and delivers their answers. After an error, some may still be waiting.
-// It ignores the errors of Send, because Recv then fails too and has the reason.
+// run opens the stream, sends the requests and delivers their answers. After it has failed, some may still be waiting.
 func (s *stream) run(ctx context.Context) error {
 	conn, err := s.peers.Connect(s.to)
 	if err != nil {
 		return err
 	}
-	var sending sync.WaitGroup
-	defer sending.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	batch, err := locuspb.NewLocusClient(conn).Batch(ctx)
-	if err != nil {
-		return err
-	}
-	if s.shared {
-		sending.Go(func() { s.sendFrames(ctx, batch) })
-	} else {
-		_ = batch.Send(&locuspb.BatchRequest{Clock: uint64(s.peers.Clock.Hint()), Requests: s.unsent})
-	}
-	for s.shared || len(s.waiting) > 0 {
-		frame, err := batch.Recv()
-		if err != nil {
-			return err
-		}
-		if err := s.peers.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil && !s.shared {
-			return err
-		}
-		for _, resp := range frame.Responses {
-			if done := s.remove(resp.Id); done != nil {
-				done(resp)
-			}
+	count := func(frame *locuspb.BatchResponse) int { return len(frame.Responses) }
+	return frames.Call{
+		Open:   func(ctx context.Context) (grpc.ClientStream, error) { return locuspb.NewLocusClient(conn).Batch(ctx) },
+		Dialer: s.peers.Frames(s.to, rpc.Control),
+		Sender: s.sender,
+		Receive: func(_ context.Context, from frames.Source) error {
+			return frames.Receive(from, s.peers.Turns, count, s.deliver)
+		},
+	}.Run(ctx)
+}
+
+func (s *stream) deliver(frame *locuspb.BatchResponse) error {
+	_ = s.peers.Clock.Update(hlc.Timestamp(frame.Clock)) // the answers count even if the clock is too far ahead
+	for _, resp := range frame.Responses {
+		if done := s.remove(resp.Id); done != nil {
+			done(resp)
 		}
 	}
 	return nil
 }
 
-// sendFrames sends the requests of a shared stream as they arrive, until ctx ends.
-func (s *stream) sendFrames(ctx context.Context, batch locuspb.Locus_BatchClient) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.wake:
-		}
-		for frame := s.take(); len(frame) > 0; frame = s.take() {
-			if batch.Send(&locuspb.BatchRequest{Requests: frame}) != nil {
-				return
-			}
-		}
+func (s *stream) nextFrame() frames.Message {
+	if requests := s.take(); len(requests) > 0 {
+		return &locuspb.BatchRequest{Requests: requests}
 	}
+	return nil
 }
 
 // take removes the requests of the next frame from the queue, except for abandoned ones.
@@ -193,7 +179,7 @@ func (c *txnBatcher) queue(id streamID, req *locuspb.Request, done func(*locuspb
 	defer c.mu.Unlock()
 	l := c.streams[id]
 	if l == nil {
-		opened := &stream{peers: c.peers, to: id.store, shared: true, wake: make(chan struct{}, 1)}
+		opened := newStream(c.peers, id.store)
 		if c.life.Err() != nil || !c.peers.Watchdog.Go(func(context.Context) { c.run(id, opened) }) {
 			return &api.RetryError{Reason: "the node is stopping"}
 		}

@@ -185,7 +185,7 @@ func TestCourierWithSilentStore(t *testing.T) {
 
 // A stream that takes no more frames has a bounded queue, and what its senders have given up is never sent.
 func TestCourierQueueIsBounded(t *testing.T) {
-	id, l := streamID{store: 2}, &stream{shared: true}
+	id, l := streamID{store: 2}, newStream(&Peers{}, 2)
 	c := &txnBatcher{streams: map[streamID]*stream{id: l}}
 	large := &locuspb.Request_Lock{Lock: &locuspb.LockRequest{Key: make([]byte, maxFrameBytes)}}
 	for i := range maxUnsent {

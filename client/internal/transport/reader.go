@@ -1,0 +1,101 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
+	"github.com/locuskv/locus/internal/base/turn"
+	"github.com/locuskv/locus/internal/protocol/frames"
+)
+
+// reader reads the responses of a link. A caller that is alone on a side connection reads its response by itself, which
+// saves waking a thread. So the link's own goroutine rests while no response is due, and whoever takes the connection out
+// of free is its reader.
+//
+// Invariant: while a response is due, somebody reads, or the alarm is set. The alarm also interrupts a caller that reads,
+// so the caller notices the end of its context or of its operation at most turn.Limit late.
+type reader struct {
+	deliver func(*locuspb.BatchResponse)
+	due     atomic.Int64                // requests without a response; a node answers each exactly once
+	free    atomic.Pointer[frames.Conn] // the side connection, while nobody reads it
+	lent    atomic.Pointer[frames.Conn] // the side connection, while a caller reads it
+	summons chan struct{}               // of capacity 1: the link's goroutine is the reader again
+	alarm   turn.Alarm
+}
+
+func (r *reader) init(deliver func(*locuspb.BatchResponse)) {
+	r.deliver, r.summons = deliver, make(chan struct{}, 1)
+	r.alarm.Ring = func() {
+		if side := r.lent.Load(); side != nil {
+			side.Interrupt()
+		}
+		r.summon()
+	}
+}
+
+// rests reports whether nobody reads the side connection.
+func (r *reader) rests() bool { return r.free.Load() != nil }
+
+// summon makes the link's goroutine the reader, if a response is due and nobody reads.
+func (r *reader) summon() {
+	if r.rests() && r.due.Load() > 0 && r.free.Swap(nil) != nil {
+		mailbox.Signal(r.summons)
+	}
+}
+
+// release gives up reading.
+func (r *reader) release(side *frames.Conn) {
+	r.free.Store(side)
+	r.summon()
+}
+
+// receive is the link's goroutine for the gRPC stream, or that for the side connection. Only the latter rests.
+func (r *reader) receive(ctx context.Context, from frames.Source) error {
+	side, _ := from.(*frames.Conn)
+	for {
+		m := new(locuspb.BatchResponse)
+		err := from.Recv(m)
+		if errors.Is(err, frames.ErrInterrupted) { // it was meant for a caller
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		due := r.due.Add(-int64(len(m.Responses)))
+		if due > 0 || side == nil || !side.Direct() {
+			r.deliver(m)
+			continue
+		}
+		r.release(side) // before the caller wakes and sends its next request
+		r.deliver(m)
+		select {
+		case <-r.summons:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// readUntil reads on a caller's goroutine, if nobody else does, until ready has a value or the alarm rings.
+func (r *reader) readUntil(ready <-chan struct{}) {
+	side := r.free.Swap(nil)
+	if side == nil {
+		return
+	}
+	r.lent.Store(side)
+	r.alarm.Set()
+	for len(ready) == 0 && r.due.Load() > 0 {
+		m := new(locuspb.BatchResponse)
+		if side.Recv(m) != nil {
+			break // the link's goroutine goes on, or gets the same error
+		}
+		r.due.Add(-int64(len(m.Responses)))
+		r.deliver(m)
+	}
+	r.lent.Store(nil)
+	r.release(side)
+}
