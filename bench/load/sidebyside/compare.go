@@ -21,8 +21,8 @@ import (
 	"github.com/locuskv/locus/internal/base/retry"
 )
 
-// Run makes a comparison. It returns an error if there is no result: ctx ended, a node did not start or ended early, or
-// a load generator failed. Errors of operations are in the result.
+// Run makes a comparison. It returns an error if there is no result: ctx ended, a node did not start or ended early,
+// a load generator failed, or the number of ranges changed. Errors of operations are in the result.
 func Run(ctx context.Context, o Options) (c *Comparison, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -335,6 +335,9 @@ func (m *measurement) finish(ctx context.Context) error {
 		}
 		leases, err := locusload.Leases(ctx, m.cluster.DB, c.keyspace())
 		if err != nil {
+			return err
+		}
+		if err := c.checkRanges(leases); err != nil {
 			return err
 		}
 		m.result.Leases = append(m.result.Leases, Leases{Ranges: c.ranges, ByStore: []int{leases[1], leases[2], leases[3]}})

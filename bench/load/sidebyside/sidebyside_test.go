@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/tpcc"
+	"github.com/locuskv/locus/client"
 )
 
 func turnOf(rate float64, p99 load.Micros, bystanders float64) *turnResult {
@@ -178,4 +179,16 @@ func TestEscapedDelay(t *testing.T) {
 	require.NoError(t, check(load.Put, 4000))
 	require.ErrorContains(t, check(load.Get, 1999), "escapes the delay")
 	require.ErrorContains(t, check(load.Put, 3999), "escapes the delay")
+}
+
+func TestChangedRangesAreRefused(t *testing.T) {
+	type leases = map[client.StoreID]int
+	one := &contestant{store: &store{name: "locus"}, ranges: 1}
+	require.NoError(t, one.checkRanges(leases{2: 1}))
+	require.EqualError(t, one.checkRanges(leases{1: 1, 2: 2, 3: 1}),
+		"the rates of locus (1 range) are invalid, because it has 4 ranges at the end")
+
+	three := &contestant{store: one.store, ranges: 3}
+	require.NoError(t, three.checkRanges(leases{0: 1, 1: 2}), "a range without a known leaseholder counts")
+	require.ErrorContains(t, three.checkRanges(leases{1: 2}), "has 2 ranges")
 }

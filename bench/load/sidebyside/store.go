@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/bench/load/children"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/base/child"
 )
 
@@ -50,6 +51,19 @@ func (c *contestant) name() string {
 
 // keyspace returns the name of the keyspace with the keys in Locus.
 func (c *contestant) keyspace() string { return "bench-" + strconv.Itoa(c.ranges) }
+
+// checkRanges returns an error unless the leases add up to the number of ranges that the contestant's rows name. The
+// nodes run with cluster.NoSplits, so this fails only if ranges split or merge for a reason that those flags miss.
+func (c *contestant) checkRanges(leases map[client.StoreID]int) error {
+	ranges := 0
+	for _, n := range leases {
+		ranges += n
+	}
+	if ranges != c.ranges {
+		return fmt.Errorf("the rates of %s are invalid, because it has %d ranges at the end", c.name(), ranges)
+	}
+	return nil
+}
 
 // command returns a command line of the store's own load generator.
 func (c *contestant) command(verb string, args []string) children.Spec {
