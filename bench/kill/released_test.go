@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
@@ -20,6 +21,7 @@ import (
 // TestReleasedAndBack runs nodes of the released program and of this one in one cluster, under load. One node after
 // another gets the other program, after a stop or a kill: first at random, then all get this one, the released one, and
 // this one again. Then "locus upgrade finish" begins the next version, while a node is killed, and the way back is closed.
+// From the fifth release on, the load also transfers between accounts in different ranges, and checks their sums.
 func TestReleasedAndBack(t *testing.T) {
 	t.Parallel()
 	for _, r := range clustertest.Releases() {
@@ -49,6 +51,10 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 	require.NoError(t, cluster.StartAll(ctx, c.Nodes()...))
 	l := startLoad(ctx, t, c, 4)
 	require.NoError(t, l.StartEvents(ctx), "a cluster without events is checked without them")
+	transacts := release.Version >= uint32(version.Erasure)
+	if transacts {
+		require.NoError(t, l.StartTransactions(ctx))
+	}
 	require.NoError(t, l.AwaitHealthy(ctx, 3))
 	exchange := func(n *cluster.Node, wanted bool) {
 		t.Helper()
@@ -63,6 +69,9 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 		n.SetBinary(programs[wanted])
 		require.NoError(t, n.Start(ctx))
 		require.NoError(t, l.AwaitHealthy(ctx, 3))
+		if transacts {
+			awaitTransfers(t, l)
+		}
 	}
 	if testflag.Soak() {
 		for range 20 {
@@ -117,4 +126,17 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 	require.NoError(t, l.AwaitHealthy(ctx, 3))
 	l.Stop()
 	judge(ctx, t, l, 3)
+}
+
+// awaitTransfers waits until the load has made further transfers, and has checked further sums of the accounts.
+func awaitTransfers(t *testing.T, l *check.Load) {
+	t.Helper()
+	before := l.Transactions()
+	now := before
+	err := check.Poll(l.Context(), 2*time.Minute, func() (bool, error) {
+		now = l.Transactions()
+		return now.Transfers >= before.Transfers+20 && now.Sums >= before.Sums+5, nil
+	})
+	t.Logf("%d transfers and %d sums so far", now.Transfers, now.Sums)
+	requireRight(t, l, l.Failure(err))
 }
