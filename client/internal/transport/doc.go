@@ -12,6 +12,9 @@
 // sender of a link puts all requests that have queued up since its last frame into the next one, and never delays a
 // frame to collect more. The receiver hands the responses of a frame to the core under one lock, and wakes the callers.
 //
+// A busy link moves its frames from gRPC to a side connection (package frames). A caller that is alone there sends its
+// request and reads the response by itself (reader.go).
+//
 // The links of a client inside a node reach that node without a connection (local.go). A caller that awaits its
 // requests passes them to the node itself, and finds the responses ready if the node had nothing to wait for.
 //
@@ -36,7 +39,8 @@
 //
 // # Locks
 //
-// Driver.mu comes before link.mu, Conns.mu and any lock that Spawn takes. Completers are called without a lock.
+// Driver.mu comes before link.mu, Conns.mu and any lock that Spawn takes. The lock of a link's sender also comes
+// before link.mu. Completers are called without a lock.
 //
 // Start reading at ops.go and driver.go, then stream.go for the links, and conn.go and member.go for the connections.
 package transport
