@@ -24,7 +24,8 @@ func (s grpcSource) Idle() bool           { return false }
 const loneItems = 2
 
 // Receive passes each message of a source to handle, until either fails. items counts what a message carries. A lone
-// message is handled in a turn. The calls of handle do not overlap, but may be on different goroutines.
+// message is handled in a turn. The calls of handle do not overlap, but may be on different goroutines. Receive
+// does not wait for the steps of a turn; their owners do.
 func Receive[T any, M interface {
 	*T
 	Message
@@ -44,8 +45,8 @@ func Receive[T any, M interface {
 				t = turns.Begin()
 			}
 			if err := handle(m); err != nil {
-				t.Finish(func() {})
 				ended <- err
+				t.Finish(func() {})
 				return
 			}
 			if !t.Finish(receive) {
@@ -53,6 +54,6 @@ func Receive[T any, M interface {
 			}
 		}
 	}
-	receive()
+	go receive() // a step may keep that goroutine for long, and the stream must be able to end meanwhile
 	return <-ended
 }
