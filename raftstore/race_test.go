@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -31,6 +32,8 @@ type racing struct {
 	t      *testing.T
 	stores []*Store
 	inbox  []chan func(*Store)
+	// turns has those of each store, or nils. With turns, requests come through the inbox too.
+	turns  []*turn.Turns
 	wg     sync.WaitGroup
 	done   chan struct{}
 	failed atomic.Pointer[error]
@@ -69,10 +72,14 @@ func (c channels) SendSnapshot(to ids.StoreID, h *locuspb.SnapshotHeader, sr Sna
 	}
 }
 
-func newRacing(t *testing.T) *racing {
+func noTurns() *turn.Turns { return nil }
+
+// newRacing starts three stores, each with a result of newTurns. The caller must close the cluster.
+func newRacing(t *testing.T, newTurns func() *turn.Turns, change ...func(*Options)) *racing {
 	r := &racing{t: t, done: make(chan struct{})}
 	for range 3 {
 		r.inbox = append(r.inbox, make(chan func(*Store), 4096))
+		r.turns = append(r.turns, newTurns())
 	}
 	for i := range 3 {
 		eng, files := engine.NewMemory(engine.Limits{}), vfs.NewMemory()
@@ -89,31 +96,27 @@ func newRacing(t *testing.T) *racing {
 		if err != nil {
 			t.Fatal(err)
 		}
-		pool := NewPool(PoolOptions{Raft: 3, Eval: 2, Read: 4})
+		pool := NewPool(PoolOptions{Raft: 3, Eval: 2, Read: 4, Turns: r.turns[i]})
 		t.Cleanup(pool.Close)
-		s, err := Open(Options{
+		o := Options{
 			Ident: id, Engine: eng, Log: l, Files: files, SnapshotDir: "/snapshots", Clock: hlc.NewClock(time.Now, 0),
 			Monotonic: boottime.Now, TickInterval: 5 * time.Millisecond,
 			Executor: pool, Transport: channels{r}, Evaluator: racingFunctions{}, Rand: rand.New(rand.NewPCG(uint64(i), 1)),
 			OnFatal:       func(err error) { r.fail(fmt.Errorf("store %s stopped: %w", id.StoreID, err)) },
 			ElectionTicks: 20, CheckpointTicks: 20, RetainedEntries: 20, MaxEntryCommands: 16,
-		})
+		}
+		for _, f := range change {
+			f(&o)
+		}
+		s, err := Open(o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.stores = append(r.stores, s)
 	}
 	for i, s := range r.stores {
-		r.wg.Go(func() {
-			for {
-				select {
-				case f := <-r.inbox[i]:
-					f(s)
-				case <-r.done:
-					return
-				}
-			}
-		})
+		r.wg.Add(1)
+		go r.receive(i)
 		r.wg.Go(func() {
 			tick := time.NewTicker(5 * time.Millisecond)
 			defer tick.Stop()
@@ -128,6 +131,31 @@ func newRacing(t *testing.T) *racing {
 		})
 	}
 	return r
+}
+
+// receive handles the inbox of a store, in turns like frames.Receive.
+func (r *racing) receive(i int) {
+	for {
+		select {
+		case f := <-r.inbox[i]:
+			var u turn.Turn
+			if len(r.inbox[i]) == 0 {
+				u = r.turns[i].Begin()
+			}
+			f(r.stores[i])
+			if !u.Finish(func() { r.receive(i) }) {
+				return
+			}
+		case <-r.done:
+			r.wg.Done()
+			return
+		}
+	}
+}
+
+func (r *racing) close() {
+	close(r.done)
+	r.wg.Wait()
 }
 
 // await checks a condition every 2 ms until it holds.
@@ -175,7 +203,12 @@ func (r *racing) do(key []byte, req *locuspb.Request) (*locuspb.Response, error)
 		}
 		tries++
 		answer := make(chan *locuspb.Response, 1)
-		s.Do(attempt, 0, func(p *locuspb.Response) { answer <- p })
+		send := func(s *Store) { s.Do(attempt, 0, func(p *locuspb.Response) { answer <- p }) }
+		if i := s.opts.StoreID - 1; r.turns[i] != nil {
+			r.inbox[i] <- send
+		} else {
+			send(s)
+		}
 		select {
 		case resp = <-answer:
 		case <-time.After(time.Minute):
@@ -415,8 +448,20 @@ func (r *racing) equal(id ids.RangeID) bool {
 }
 
 func TestWorkersUnderLoad(t *testing.T) {
-	r := newRacing(t)
-	defer func() { close(r.done); r.wg.Wait() }()
+	t.Run("without turns", func(t *testing.T) { runUnderLoad(t, noTurns) })
+	t.Run("with turns", func(t *testing.T) {
+		var applied turnCounter
+		runUnderLoad(t, turn.New, func(o *Options) { o.Engine = hookedEngine{o.Engine, applied.note, func() {}} })
+		if applied.inTurns.Load() == 0 {
+			t.Error("no turn has applied an entry: the test does not do what it is for")
+		}
+		t.Logf("%d of %d writes to the engine were in turns", applied.inTurns.Load(), applied.all.Load())
+	})
+}
+
+func runUnderLoad(t *testing.T, newTurns func() *turn.Turns, change ...func(*Options)) {
+	r := newRacing(t, newTurns, change...)
+	defer r.close()
 	r.replicate(key("a"))
 	ops := 250
 	if testing.Short() {
