@@ -95,10 +95,10 @@ func newTurnCluster(t *testing.T, change func(*Options)) *racing {
 	return r
 }
 
-// must executes a request, which must succeed.
-func (r *racing) must(k string, req *locuspb.Request) {
+// must executes a request, which must succeed, and reports whether it has.
+func (r *racing) must(k string, req *locuspb.Request) bool {
 	_, err := r.do(key(k), req)
-	assert.NoError(r.t, err, "key %s", k)
+	return assert.NoError(r.t, err, "key %s", k)
 }
 
 // terms returns the term of each replica.
@@ -184,8 +184,7 @@ func TestAStallDelaysNoHeartbeat(t *testing.T) {
 				for range 50 {
 					for _, k := range c.served {
 						began := time.Now()
-						r.must(k, get(k))
-						r.must(k, put(k, "meanwhile"))
+						require.True(t, r.must(k, get(k)) && r.must(k, put(k, "meanwhile")))
 						require.Less(t, time.Since(began), 20*time.Millisecond, "key %s", k)
 					}
 					time.Sleep(16 * time.Millisecond)
@@ -202,4 +201,29 @@ func TestAStallDelaysNoHeartbeat(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A step of a job does not come from the queue of commands. It usually becomes due outside of turns, but an applied entry
+// may make room for it in one.
+func TestAJobStepLeavesItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTurnCluster(t, func(*Options) {})
+		s, info, _ := r.lead(key("a"))
+		q := s.replica(info.Descriptor.ID).seq
+		var queued, evaluated turnCounter
+		for range 20 {
+			r.inbox[0] <- func(*Store) {
+				q.queue.Post(queued.note)
+				q.submitStep(&command{share: 1, done: func(*locuspb.Response) {}, act: func(*batch) (*locuspb.Response, error) {
+					evaluated.note()
+					return &locuspb.Response{}, nil
+				}})
+			}
+			time.Sleep(11 * time.Millisecond)
+		}
+		synctest.Wait()
+		require.NotZero(t, queued.inTurns.Load())
+		require.EqualValues(t, 20, evaluated.all.Load())
+		require.Zero(t, evaluated.inTurns.Load())
+	})
 }

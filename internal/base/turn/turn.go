@@ -23,7 +23,7 @@
 //
 // Tests: TestASlowStepIsTakenOver, TestABlockedHandlerLosesItsSteps, TestAWorkersTurnIsTakenOver,
 // TestAStalledStepDoesNotKeepItsStreamOpen, TestAStallDelaysNoHeartbeat, TestAPeerThatStopsReadingDelaysNoHeartbeat,
-// TestNoFunctionRunsInATurn, TestANodeOutlastsAStalledTurn.
+// TestNoFunctionRunsInATurn, TestAJobStepLeavesItsTurn, TestANodeOutlastsAStalledTurn.
 package turn
 
 import (
