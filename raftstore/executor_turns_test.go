@@ -203,21 +203,22 @@ func TestAStallDelaysNoHeartbeat(t *testing.T) {
 	}
 }
 
-// A step of a job does not come from the queue of commands. It usually becomes due outside of turns, but an applied entry
-// may make room for it in one.
+// A step of a job does not come from the queue of commands. It usually becomes due outside of turns, but an applied
+// entry may make room for it in one.
 func TestAJobStepLeavesItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTurnCluster(t, func(*Options) {})
 		s, info, _ := r.lead(key("a"))
 		q := s.replica(info.Descriptor.ID).seq
 		var queued, evaluated turnCounter
+		act := func(*batch) (*locuspb.Response, error) {
+			evaluated.note()
+			return &locuspb.Response{}, nil
+		}
 		for range 20 {
 			r.inbox[0] <- func(*Store) {
 				q.queue.Post(queued.note)
-				q.submitStep(&command{share: 1, done: func(*locuspb.Response) {}, act: func(*batch) (*locuspb.Response, error) {
-					evaluated.note()
-					return &locuspb.Response{}, nil
-				}})
+				q.submitStep(&command{share: 1, done: func(*locuspb.Response) {}, act: act})
 			}
 			time.Sleep(11 * time.Millisecond)
 		}

@@ -76,8 +76,9 @@ func TestANodeOutlastsAStalledTurn(t *testing.T) {
 		defer release()
 		eventually(t, "a reader's turn applies a write", func() bool {
 			d, caught := local().Descriptor, make(chan bool, 1)
-			write := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: append(slices.Clone(d.Span.Start), 'k')}}}
-			req := &locuspb.Request{RangeId: uint64(id), BoundsEpoch: d.Epoch.Bounds, Op: &locuspb.Request_Write{Write: write}}
+			key := append(slices.Clone(d.Span.Start), 'k')
+			op := &locuspb.Request_Write{Write: &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key}}}}
+			req := &locuspb.Request{RangeId: uint64(id), BoundsEpoch: d.Epoch.Bounds, Op: op}
 			n.store.Do(req, 0, func(*locuspb.Response) {
 				stack := string(debug.Stack())
 				ok := strings.Contains(stack, turnFrame) && strings.Contains(stack, handlerFrame)

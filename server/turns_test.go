@@ -124,7 +124,8 @@ func TestNoFunctionRunsInATurn(t *testing.T) {
 		)
 		require.NoError(t, err)
 		_, db := startWatched(t, o)
-		ctx, ks, k := simnet.Context(t), db.Keyspace("default"), []byte("k")
+		ctx := simnet.Context(t)
+		ks, k := db.Keyspace("default"), []byte("k")
 		_, err = ks.Put(ctx, k, []byte("v"))
 		require.NoError(t, err)
 

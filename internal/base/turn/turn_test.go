@@ -144,11 +144,12 @@ func TestATurnBeginsOnlyOnAnIdleNode(t *testing.T) {
 	require.Zero(t, busy.Begin(), "a turn is open")
 }
 
-// The alarm may ring at any moment of a turn. Here it rings all the time, while several goroutines begin turns and defer
-// steps. A task must go on exactly once: on its own goroutine, or on the spare.
+// The alarm may ring at any moment of a turn. Here it rings all the time, while several goroutines begin turns and
+// defer steps. A task must go on exactly once: on its own goroutine, or on the spare.
 func TestEachStepRunsOrWakesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const tasks, rounds, perRound = 3, 5000, 3
+		const tasks, rounds = 3, 5000
+		const perRound = 3
 		turns := New()
 		steps := make([]probe, tasks*rounds*perRound)
 		var next, spares, abandoned atomic.Int64

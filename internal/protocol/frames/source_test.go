@@ -88,7 +88,8 @@ func TestAStalledStepDoesNotKeepItsStreamOpen(t *testing.T) {
 	for name, want := range map[string]error{"the source ends": io.EOF, "the handler fails": refused} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				turns, from, release := turn.New(), make(numberSource), make(chan struct{})
+				turns, from := turn.New(), make(numberSource)
+				release := make(chan struct{})
 				defer close(release)
 				var stalled atomic.Bool
 				ended := receiveNumbers(from, turns, func(uint64) error {

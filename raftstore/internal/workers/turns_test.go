@@ -26,7 +26,7 @@ func handle(turns *turn.Turns, event func()) {
 	u.Finish(func() {})
 }
 
-// A queue passes between turns, workers and Hand. Some steps are slow, so that turns are taken over in the middle of it.
+// A queue passes between turns, workers and Hand. Some steps are slow, so that their turns are taken over.
 func TestAQueueKeepsItsOrderAcrossTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const queues, steps = 4, 300
