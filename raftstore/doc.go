@@ -46,7 +46,7 @@
 //	merge     merging a range with its right neighbor (merge)
 //	snapshot  sending, receiving and ingesting snapshots
 //	eval      the sequencer, which turns commands into entries (entry, overlay, session, outcomes, fairqueue, keyqueue,
-//	          fulldisk)
+//	          fulldisk, cohort)
 //	read      leases, ReadIndex, read-only calls, the three caches
 //	txn       the transaction coordinator, locks and lock waits (footprint, locks, reserve)
 //	job       tasks, messages, and the steps of jobs, triggers, windows and schedules (jobeval, keyrecord)
@@ -106,7 +106,8 @@
 //   - Atomicity needs no coordinator: a commit is within a second of its locks (rule T1, txn_commit.go), so the
 //     anchor's log decides the outcome (rule T2), and each lock is released once (rules T3 and T6, all in
 //     txn_unlock.go). Committed writes can always be delivered (rule T15, txn_commit.go), unless their range is lost
-//     (rule T16, package placement). A delivered message needs no entry of its own (rule T32, txn_unlock.go).
+//     (rule T16, package placement). A delivered message needs no entry of its own (rule T32, txn_unlock.go), and
+//     neither does an unlock that nobody waits for (rule T34, txn_unlock_ride.go).
 //   - Conflicts are settled by age (rule T4, txn_lock.go), and the loser waits outside the sequencer (rule T5,
 //     txn_waitqueue.go) or is rejected through the anchor's sessions (rule T7, txn_coordinator.go). Adds do not
 //     conflict, because the commit evaluates them (rule T23, txn_commit.go).
@@ -145,8 +146,9 @@
 //	Store.mu, lockWaiters.mu, logKeeper.mu -> Replica.mu -> the locks of internal/feed, retention and tail
 //	Store.mu, logKeeper.mu -> Replica.inbox
 //	logged.mu, rotation -> Store.mu
+//	sequencer.mu -> cohort.Gate -> alarms.mu
 //
-// The other mutexes are leaves: sequencer.mu, logWriter.mu, applier.mu, taskWaiters.mu, digests.mu, clockWatch.mu,
-// dueQueue.mu, outbox.mu, outgoing.mu, alarms.mu, earlyHeartbeats.mu and Store.randMu. The internal locks
+// The other mutexes are leaves: logWriter.mu, applier.mu, taskWaiters.mu, digests.mu, clockWatch.mu,
+// dueQueue.mu, outbox.mu, outgoing.mu, earlyHeartbeats.mu and Store.randMu. The internal locks
 // of an Executor's queues, packages roster, demand and liveness, hlc.Clock, the log and the engine come after all of these.
 package raftstore

@@ -64,8 +64,10 @@ type batch struct {
 	// stopped says what the command waits for that has just got ErrLocked. unlocked has the locks that the entry ends.
 	stopped  lockWait
 	unlocked []*locks.Lock
-	bytes    int   // the approximate size of the entry so far
-	failed   error // an error of the engine, which stops the store
+	// rode counts the unlocks that have waited for an entry (rule T34).
+	rode   int
+	bytes  int   // the approximate size of the entry so far
+	failed error // an error of the engine, which stops the store
 }
 
 // empty says whether the batch needs no entry.

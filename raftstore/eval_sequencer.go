@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/internal/cohort"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
 	"github.com/locuskv/locus/raftstore/internal/locks"
@@ -54,6 +55,8 @@ type command struct {
 	backlog bool
 	bytes   int
 	arrived time.Duration // Options.Stopwatch when it came, or 0: it is not timed
+	// ridesUntil is the time of Options.Stopwatch up to which an unlock waits for another entry; 0: it has not waited.
+	ridesUntil time.Duration
 	// timeline records the stages of the request that waits for the command, until done is called. It may be nil.
 	timeline *timeline.Timeline
 	done     func(*locuspb.Response)
@@ -99,6 +102,9 @@ type inflight struct {
 	entry    *entry.Batch
 	proposed time.Duration // Options.Stopwatch when its entry was proposed
 	answers  []answer
+	// rode counts the answers to unlocks that have waited for an entry (rule T34).
+	rode   int
+	cohort cohort.Ticket
 	// ceiling is the one that its entry sets, or 0. readers wait for that entry to close a timestamp (read_ceiling.go).
 	ceiling hlc.Timestamp
 	readers []answer
@@ -156,6 +162,7 @@ type sequencer struct {
 		// released has the sessions of clients that have closed, until an entry deletes them (see eval_sessions.go).
 		released releases
 		ceiling  ceiling
+		latency  latency
 	}
 	// held is about how many bytes of tasks and messages the range has (see job_limits.go).
 	held heldBytes
@@ -212,12 +219,16 @@ type sequencer struct {
 	alarm time.Duration
 	// pacedUntil is the time of Options.Stopwatch at which the timer ends a gap between entries (eval_pacing.go).
 	pacedUntil time.Duration
+	// member is the range's place in the store's cohorts, and ride says whether its unlocks wait (eval_cohort.go).
+	member cohort.Member
+	ride   ride
 }
 
 func newSequencer(r *Replica) *sequencer {
 	q := &sequencer{r: r, queue: r.store.exec.NewQueue(QueueEval), overlay: &overlay.Overlay{}, timer: r.store.timer()}
 	q.stepping, q.reserved = q.step, reserve.NewTable(&r.store.reservations)
 	q.outcomes = outcomes.NewIndex(&r.store.outcomeBudget)
+	q.member.Wake = func() { q.queue.Post(q.schedule) } // the caller may hold q.mu
 	return q
 }
 
@@ -379,7 +390,7 @@ func (q *sequencer) begin() (*evalReader, *topology.Descriptor, bool) {
 }
 
 // take removes the commands of the next batch from the queue: a descriptor change alone, other commands until the batch
-// is full. It takes nothing while enough entries are in flight.
+// is full. It takes nothing while enough entries are in flight, or while the commands are held back.
 //
 // Rule A2: A descriptor change runs alone.
 // A split, a replica change or a step of a merge is evaluated only when no entry is in flight, so that the overlay has
@@ -398,6 +409,9 @@ func (q *sequencer) take() (cmds []*command, more bool) {
 		return nil, false
 	}
 	if len(q.mu.inflight) > 0 && (q.mu.waiting[0].change != nil || q.changingLocked() || !q.worthAnEntryLocked()) {
+		return nil, false
+	}
+	if q.heldLocked() {
 		return nil, false
 	}
 	n, size := 0, 0
@@ -455,7 +469,7 @@ func (q *sequencer) worthAnEntryLocked() bool {
 	n, last := 0, time.Duration(0)
 	for _, f := range q.mu.inflight {
 		if f.entry != nil && !f.postponed {
-			n, last = n+len(f.answers), f.proposed
+			n, last = n+len(f.answers)-f.rode, f.proposed
 		}
 	}
 	return n == 0 || len(q.mu.waiting) >= n && !q.pacedLocked(last)
@@ -606,6 +620,10 @@ func (q *sequencer) propose(b *batch) {
 		q.mu.Unlock() // NB: the callers' deferred functions lock it, so the panic would hang instead of stopping the node
 		invariant.Fail("range %s: a descriptor change is one of %d batches in flight (A2)", q.r.id, n+1)
 	}
+	f.rode = b.rode
+	if _, prompt := q.cohortLimitLocked(f.proposed); prompt {
+		f.cohort = q.r.store.cohorts.Proposed(&q.member, f.proposed)
+	}
 	q.mu.inflight = append(q.mu.inflight, f)
 	q.mu.ceiling.evaluating, q.mu.ceiling.renewAt = 0, f.ceiling.Add(-ceilingLead/2)
 	more := len(q.mu.waiting) > 0
@@ -687,6 +705,8 @@ func (q *sequencer) onAccepted(term ids.Term, base uint64, committed time.Durati
 		}
 		if f.entry != nil && f.entry.Term == term && f.base == base {
 			f.applied, q.mu.ceiling.at = true, f.ceiling
+			q.mu.latency.observe(f.entry.Kind, q.r.store.opts.Stopwatch()-f.proposed)
+			q.r.store.cohorts.Applied(f.cohort)
 			q.r.store.metrics.committing.Observe(committed - f.proposed)
 			q.queue.Post(func() {
 				q.leaving = append(q.leaving, f)
@@ -786,6 +806,7 @@ func (q *sequencer) giveUp(err error) {
 	q.mu.Lock()
 	pending := q.mu.inflight
 	q.mu.inflight, q.mu.ceiling = nil, ceiling{} // the entries may still be committed
+	q.mu.latency = latency{}
 	q.mu.Unlock()
 	q.overlay = &overlay.Overlay{}
 	q.sessions = nil

@@ -116,6 +116,9 @@ type Options struct {
 	// replace a lost leader sooner, and leave less CPU for requests meanwhile. While more are awake, they do not wait for
 	// QuiesceTicks. Default 256.
 	PacedReplicas int
+	// RidePause is how long a range releases its locks at once after one has been in somebody's way (rule T34). A
+	// shorter pause saves more entries, and makes more readers wait for one. Default 3 s.
+	RidePause time.Duration
 	// ProbedPeers is how many peers an idle store probes in ten ticks. A store that has more probes them in turn, and sends
 	// no separate liveness messages. Default 5.
 	ProbedPeers int
@@ -240,6 +243,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.IdleTicks, 10)
 	setDefault(&o.QuiesceTicks, 30)
 	setDefault(&o.PacedReplicas, 256)
+	setDefault(&o.RidePause, 3*time.Second)
 	setDefault(&o.ProbedPeers, 5)
 	setDefault(&o.MaxQueuedCommands, 16384)
 	setDefault(&o.MaxQueuedBytes, 32<<20)

@@ -337,6 +337,9 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl
 			err = &api.InvalidArgumentError{Reason: "the request is not a read"}
 		}
 		if req.Consistency.GetLevel() == locuspb.ConsistencyLevel_EVENTUAL {
+			if v.locks != nil {
+				r.hurryAll(v.locks.ExclusiveIn(read))
+			}
 			v.locks, v.locksSince = nil, 0 // it waits for nobody
 		}
 		return read, err

@@ -220,7 +220,19 @@ func (d *steadyReads) noteStale(r *Replica, s *replicaState, oldest hlc.Timestam
 	}
 	if recurs := d.stale.Note(now); recurs && s.isLeader {
 		d.expect(r, &d.stale)
-	} else if lead, ok := s.desc.Replica(s.leader); ok && !s.isLeader {
+	} else {
+		r.reportStaleRead(s, oldest)
+	}
+}
+
+// reportStaleRead tells a follower's leader of a read that needs the timestamp oldest: for it to be closed (rule
+// D12), or for the locks up to it to end (rule T34).
+func (r *Replica) reportStaleRead(s *replicaState, oldest hlc.Timestamp) {
+	o := &r.store.opts
+	if s.desc == nil || s.isLeader {
+		return
+	}
+	if lead, ok := s.desc.Replica(s.leader); ok {
 		o.Transport.Send(lead.Store, []*locuspb.RaftEnvelope{{
 			RangeId: uint64(r.id), FromReplica: uint64(r.self), ToReplica: uint64(lead.ID),
 			FromStore: uint64(o.StoreID), ToStore: uint64(lead.Store), ConfEpoch: s.desc.Epoch.Conf, Asks: true, Oldest: uint64(oldest),

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
+	"github.com/locuskv/locus/raftstore/internal/cohort"
 	"github.com/locuskv/locus/raftstore/internal/demand"
 	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
@@ -83,6 +84,7 @@ type Store struct {
 
 	applier   *applier
 	logWriter *logWriter
+	cohorts   cohort.Gate
 	logs      *logKeeper
 	disk      Queue
 	holds     *retention.Holds

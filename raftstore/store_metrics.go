@@ -65,6 +65,9 @@ type Metrics struct {
 	// LeaseTicksKept counts the ticks for which leaders have kept a lease for recurring reads (rule D11), and
 	// ClosedForReaders the timestamps that they have closed for recurring stale reads (rule D12).
 	LeaseTicksKept, ClosedForReaders uint64
+	// CohortWaits counts how often a sequencer has found that it must wait for other ranges (rule A13), and Rides the
+	// unlocks that have waited for another entry (rule T34).
+	CohortWaits, Rides uint64
 	// Conflicts counts the validations that found a read of a transaction outdated.
 	Conflicts uint64
 	// Reservations counts those that were granted, and ReservationsLost those that ended without a commit or a release.
@@ -89,6 +92,7 @@ type metrics struct {
 
 	merges, mergesCanceled, mergesBySnapshot, leftovers, leftBehind atomic.Uint64
 	leaseTicksKept, closedForReaders                                atomic.Uint64
+	cohortWaits, rides                                              atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -156,6 +160,7 @@ func (s *Store) Collect() Metrics {
 		Merges: m.merges.Load(), MergesCanceled: m.mergesCanceled.Load(), MergesBySnapshot: m.mergesBySnapshot.Load(), LeftoversRemoved: m.leftovers.Load(),
 		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),
 		FollowersLeftBehind: m.leftBehind.Load(), LeaseTicksKept: m.leaseTicksKept.Load(), ClosedForReaders: m.closedForReaders.Load(),
+		CohortWaits: m.cohortWaits.Load(), Rides: m.rides.Load(),
 		Conflicts: m.conflicts.Load(), Reservations: s.reservations.Granted.Load(), ReservationsLost: s.reservations.Lost.Load(),
 		ReservationWaits: m.reservationWaits.Load(), ReservationWaitTime: time.Duration(m.reservationWaitTime.Load()),
 		Evaluate: m.evaluation.Snapshot(), Append: m.appending.Snapshot(), Commit: m.committing.Snapshot(), Apply: m.applying.Snapshot(),

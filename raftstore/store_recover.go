@@ -95,6 +95,7 @@ func Open(o Options) (*Store, error) {
 	})
 	s.published.Store(uint64(seq))
 	s.logWriter = newLogWriter(s)
+	s.cohorts.After = s.after
 	s.logs = newLogKeeper(s)
 	s.disk = s.exec.NewQueue(QueueDisk)
 	s.clock.Advance(hlc.Timestamp(checkpoint.Clock))

@@ -136,7 +136,7 @@ func (b *batch) mayCommit(a *try) error {
 	}
 	claim := a.own.Claim()
 	holders := b.holders(&claim)
-	if len(a.parts) > 0 && anyOlder(holders, a.age) { // a transaction without locks can wait for anybody
+	if len(a.parts) > 0 && b.anyOlder(holders, a.age) { // a transaction without locks can wait for anybody
 		a.busy = holders[0].Contested(&claim)
 		return errTryAgain
 	}

@@ -96,7 +96,7 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 // Rule T4: A lock holder never waits for an older transaction.
 // This is the wait-die scheme, in which waits form no cycle. A lock request is rejected if an older command holds or is
 // waiting for one of its keys, and a commit is rejected if an older transaction holds one. The next attempt keeps the
-// transaction's age.
+// transaction's age. A lock that ends with the same entry does not count (rule T34).
 //
 // Commands that hold no locks may wait for any transaction, and so may a transaction that needs only one lock. A
 // waiting command counts as waiting for all its keys; a function call, for all the keys that have blocked it so far.
@@ -109,14 +109,18 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 func (b *batch) mayLock(l *locks.Lock, sole bool) (ok bool, err error) {
 	holders := slices.DeleteFunc(b.holders(&l.Claim), func(h *locks.Lock) bool { return locks.SameAttempt(h.ID, l.ID) })
 	queues := sole && len(holders) > 0
-	if !queues && (anyOlder(holders, l.Age) || b.q.blocked.olderWants(&l.Claim, l.Age)) {
+	if !queues && (b.anyOlder(holders, l.Age) || b.q.blocked.olderWants(&l.Claim, l.Age)) {
 		return false, nil
 	}
 	return len(holders) == 0, b.waitFor(holders, &l.Claim, l.Age)
 }
 
-func anyOlder(holders []*locks.Lock, age []byte) bool {
-	return slices.ContainsFunc(holders, func(h *locks.Lock) bool { return bytes.Compare(h.Age, age) < 0 })
+// anyOlder reports whether one of the holders is older than age. A lock that ends with this entry does not count,
+// because waiting for it cannot form a cycle.
+func (b *batch) anyOlder(holders []*locks.Lock, age []byte) bool {
+	return slices.ContainsFunc(holders, func(h *locks.Lock) bool {
+		return bytes.Compare(h.Age, age) < 0 && !slices.Contains(b.unlocked, h)
+	})
 }
 
 // grant writes a lock with the entry.
@@ -127,6 +131,7 @@ func (b *batch) grant(l *locks.Lock) *locks.Lock {
 		}
 	}
 	b.q.locks.Add(l)
+	b.q.ride.noteGrant(l.Granted)
 	b.setRecord(l.Record())
 	for _, key := range l.Writes {
 		b.setRecord(locks.Held(key, l.Granted))

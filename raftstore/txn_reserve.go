@@ -75,8 +75,11 @@ func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*
 		} else {
 			q.reserved.Acquire(key, want, now)
 		}
-		if len(q.leaving) > 0 {
-			q.schedule() // only a step removes applied writes from the overlay
+		if l := q.locks.Exclusive(key); l != nil {
+			r.hurry(l.Granted)
+		}
+		if len(q.leaving) > 0 || q.reserved.Waiters() > 0 {
+			q.schedule() // only a step removes applied writes from the overlay, or takes commands that were held back
 		}
 		q.advanceReservations(now)
 	})

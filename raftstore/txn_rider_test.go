@@ -58,7 +58,7 @@ func (b *procedureBank) send(rider *Rider, writes string, sent ...*locuspb.Messa
 // ride is send, and waits until the writes are delivered.
 func (b *procedureBank) ride(rider *Rider, writes string, sent ...*locuspb.Message) error {
 	p := b.send(rider, writes, sent...)
-	b.tick(2)
+	b.tick(2 + int(maxRide/testTick))
 	require.Zero(b.t, b.locked())
 	return p.err()
 }

@@ -131,6 +131,9 @@ func (r *Replica) unlocksOf(bounds uint64, anchor []byte, commit hlc.Timestamp) 
 //
 // Tests: TestT3AMessageNamesItsLock, TestT3AttemptsHaveIDsOfTheirOwn, TestSplitDividesALock.
 func (b *batch) unlock(m *locuspb.Unlock) *locuspb.Response {
+	if b.current.ridesUntil != 0 {
+		b.rode++
+	}
 	l := b.q.locks.Find(m.Id)
 	switch {
 	case l == nil && m.Commit == 0:

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -18,6 +19,7 @@ func TestT32ATransactionWritesThreeEntries(t *testing.T) {
 	for range 10 {
 		b.must(b.at("a", b.transaction("a=5 p=15")).err())
 		require.Zero(t, b.locked())
+		b.elapse(maxRide + time.Millisecond) // so that no unlock rides (rule T34)
 	}
 	require.Equal(t, 30, entries()-before)
 	require.Equal(t, 1, b.countRecords(testRange, keyrecord.Outbox))

@@ -119,12 +119,13 @@ func (q *sequencer) lowerBarrier(now hlc.Timestamp) {
 	a.needsScan = a.needsScan || len(a.barrier) == 0
 }
 
-// holders returns the locks that a command with a claim has to wait for.
+// holders returns the locks that a command with a claim has to wait for, and hurries their unlocks.
 func (b *batch) holders(claim *locks.Claim) []*locks.Lock {
 	holders := b.q.locks.Conflicts(claim)
 	if len(claim.Writes) > 0 {
 		holders = append(holders, b.q.blocked.barrier...)
 	}
+	b.q.r.hurryAll(holders)
 	return holders
 }
 
@@ -169,6 +170,7 @@ func (b *batch) mayScan(span keys.Span) error {
 	if len(holders) == 0 {
 		return nil
 	}
+	b.q.r.hurryAll(holders)
 	if span = span.Clone(); span.End == nil {
 		span.End = holders[0].Span().End
 	}

@@ -146,6 +146,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		ExpiryBytes: []int64{1, 300, 1 << 20}[n.c.W.Rand.IntN(3)],
 
 		OutcomeIndexBytes: 600 << n.ID,
+		RidePause:         time.Millisecond << (2 * n.ID), // the tellers meet locks all the time
 	})
 }
 
@@ -291,6 +292,8 @@ func (n *Node) collect() {
 	s.Leftovers += m.LeftoversRemoved
 	s.RepeatedAttempts += m.TransactionsRepeated
 	s.LockWaits += m.LockWaits
+	s.CohortWaits += m.CohortWaits
+	s.Rides += m.Rides
 	s.Reservations += m.Reservations
 	s.ReservationWaits += m.ReservationWaits
 	s.LostReservations += m.ReservationsLost

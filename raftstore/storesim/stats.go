@@ -65,6 +65,8 @@ type Stats struct {
 	Conflicts         uint64 `must:"happen"`
 	RepeatedAttempts  uint64 `must:"happen"` // of transactions that had to take their locks again
 	LockWaits         uint64 `must:"happen"`
+	CohortWaits       uint64 `must:"happen"` // of ranges for the entries of other ranges
+	Rides             uint64 `must:"happen"` // unlocks that waited for another entry
 	Reservations      uint64 `must:"happen"`
 	ReservationWaits  uint64 `must:"happen"`
 	LostReservations  uint64 `must:"happen"`

@@ -34,10 +34,10 @@ var transactionMutations = []mutant{
 		{"txn_coordinator.go", "(nil, s.incarnation), s.tries", "(nil, 0), s.tries"},
 	}},
 	{name: "the younger waits too (T4)", byHand: ". TestT4WaitDie", edits: []edit{
-		{"txn_lock.go", "(anyOlder(holders, l.Age) || b.q", "(b.q"},
+		{"txn_lock.go", "(b.anyOlder(holders, l.Age) || b.q", "(b.q"},
 	}},
 	{name: "a commit waits for an older lock (T4)", byHand: ". TestT4ACommitDies", edits: []edit{
-		{"txn_commit.go", "if len(a.parts) > 0 && anyOlder(", "if false && anyOlder("},
+		{"txn_commit.go", "if len(a.parts) > 0 && b.anyOlder(", "if false && b.anyOlder("},
 	}},
 	{name: "waiting commands do not count (T4)", byHand: ". TestT4WaitingCommandsCount", edits: []edit{
 		{"txn_lock.go", " || b.q.blocked.olderWants(&l.Claim, l.Age))", ")"},
