@@ -160,9 +160,27 @@ func onlyData(e *raftpb.Entry) bool {
 	return e.GetType() == raftpb.EntryNormal && entry.KindOf(e.GetData()) == entry.KindBatch
 }
 
+// mayWait reports whether the next step is likely to wait for the disk: it is not that of a few small entries of data,
+// or the engine's write buffer may be full.
+func (a *applier) mayWait() bool {
+	const fewEntries, smallEntry = 4, 64 << 10
+	if e, ok := a.s.engine.(interface{ Flushing() bool }); ok && e.Flushing() {
+		return true
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.mu.pending) > fewEntries || slices.ContainsFunc(a.mu.pending, func(it applyItem) bool {
+		return it.run != nil || !onlyData(it.entry) || len(it.entry.GetData()) > smallEntry
+	})
+}
+
 // step commits the next entries to the engine, or runs the next function.
 func (a *applier) step() {
 	if a.s.stopped() {
+		return
+	}
+	if a.mayWait() && escapes(a.queue) { // rule G3
+		a.queue.Post(a.stepping)
 		return
 	}
 	items := a.take()

@@ -10,16 +10,17 @@
 // of unrelated events.
 //
 // Rule G3: After 2 ms, a stalled turn holds up only the queue whose step it runs.
-// A turn runs no user's function, no sync of the log or of a checkpoint, and no write that waits for a socket. A step
-// can take long all the same, for example if the engine stalls or the applier has to raise the format on disk. So an
-// alarm takes the turn over, at most 2 ms after its first step was deferred: the other steps go to their workers, and a
-// spare goroutine goes on with the task that the turn has interrupted. No turn begins until the slow step has ended,
-// which bounds the goroutines. The alarm is a timer, so it is late while all processors are busy.
+// A turn runs no user's function and no sync of the log, and waits neither for a socket nor for room in the engine's
+// write buffer. A step can take long all the same, for example if a read of the engine stalls. So an alarm takes the
+// turn over, at most 2 ms after its first step was deferred: the other steps go to their workers, and a spare goroutine
+// goes on with the task that the turn has interrupted. No turn begins until the slow step has ended, which bounds the
+// goroutines. The alarm is a timer, so it is late while all processors are busy.
 //
 // Without it: the goroutine that reads a peer's Raft messages applies an entry, and the engine stalls. The heartbeats of
 // all ranges stay unread, and their followers campaign.
 //
-// Also enforced in raftstore/eval_sequencer.go (step) and internal/protocol/frames/sender.go (Run).
+// Also enforced in raftstore/eval_sequencer.go (step), raftstore/apply.go (step) and
+// internal/protocol/frames/sender.go (Run).
 //
 // Tests: TestASlowStepIsTakenOver, TestABlockedHandlerLosesItsSteps, TestAWorkersTurnIsTakenOver,
 // TestAStalledStepDoesNotKeepItsStreamOpen, TestAStallDelaysNoHeartbeat, TestAPeerThatStopsReadingDelaysNoHeartbeat,

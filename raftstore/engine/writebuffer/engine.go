@@ -80,6 +80,9 @@ func (e *Engine) Apply(batches []engine.Batch) error {
 	return nil
 }
 
+// Flushing reports whether a table is being written to the base. Otherwise Apply takes a small batch without waiting.
+func (e *Engine) Flushing() bool { return e.tables.Load().flushing != nil }
+
 // add writes the batch that follows the sequence last. REQUIRES: mu.
 func (e *Engine) add(b *engine.Batch, last ids.Seq) error {
 	switch t := e.tables.Load().active; {
