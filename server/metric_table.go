@@ -28,6 +28,7 @@ type sample struct {
 	runner        rangerun.Stats
 	store         raftstore.Metrics
 	transport     transport.Stats
+	framed        int64 // streams
 	clockRefusals uint64
 	clock         raftstore.ClockState
 	ahead         time.Duration // of the timestamps
@@ -108,6 +109,7 @@ func backupAge(s *sample) float64 {
 func takeSample(n *node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
+		framed: n.frames.Moved(),
 		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.diskAdmission.Refused.Load(), requests: n.loads.Requests(),
 		slowRequests: n.tracker.SlowRequests(),
 		engineBytes:  n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.Worker.Stats(),
@@ -294,6 +296,8 @@ var metricTable = []struct {
 	{"locus_transport_frames_total", "Frames sent; envelopes per frame measures message batching.", counter, func(s *sample) float64 { return float64(s.transport.Frames) }},
 	{"locus_transport_bytes_total", "Bytes of frames sent.", counter, func(s *sample) float64 { return float64(s.transport.SentBytes) }},
 	{"locus_transport_reconnects_total", "Raft streams reconnected.", counter, func(s *sample) float64 { return float64(s.transport.Reconnects) }},
+	{"locus_framed_streams", "Streams of clients and nodes that have moved from gRPC to frames.", gauge,
+		func(s *sample) float64 { return float64(s.framed) }},
 	{"locus_transport_snapshot_bytes_total", "Bytes of snapshots sent.", counter, func(s *sample) float64 { return float64(s.transport.SnapshotBytes) }},
 	{"locus_transport_snapshots_total", "Snapshots that arrived at their receivers.", counter, func(s *sample) float64 { return float64(s.transport.SnapshotsSent) }},
 	{"locus_transport_snapshots_failed_total", "Snapshots that did not arrive.", counter, func(s *sample) float64 { return float64(s.transport.SnapshotsFailed) }},

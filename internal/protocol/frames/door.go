@@ -34,10 +34,15 @@ const (
 // Door is a node's end of all side connections. It is safe for concurrent use, and a nil *Door offers none.
 type Door struct {
 	tickets sync.Map // a ticket that is not used yet, to its *Stream
+	moved   atomic.Int64
 }
+
+// Moved returns the number of open streams that have moved to a side connection.
+func (d *Door) Moved() int64 { return d.moved.Load() }
 
 // Stream is a node's end of a Batch or Raft stream. It is a Source, and a Sender can serve it.
 type Stream struct {
+	door      *Door
 	call      grpc.ServerStream
 	offered   atomic.Pointer[Conn] // the connection that has presented the ticket
 	confirmed atomic.Pointer[Conn] // the same, once the caller has confirmed the move
@@ -45,7 +50,7 @@ type Stream struct {
 
 // Accept offers a side connection to the caller of a stream, if it has asked for one. Both end with the stream's context.
 func (d *Door) Accept(call grpc.ServerStream) *Stream {
-	s := &Stream{call: call}
+	s := &Stream{door: d, call: call}
 	asked := metadata.ValueFromIncomingContext(call.Context(), metadataKey)
 	if d == nil || len(asked) != 1 || asked[0] != version {
 		return s
@@ -72,6 +77,8 @@ func (s *Stream) Recv(m Message) error {
 			return nil
 		}
 		s.confirmed.Store(side)
+		s.door.moved.Add(1)
+		context.AfterFunc(s.call.Context(), func() { s.door.moved.Add(-1) })
 		_ = side.conn.SetReadDeadline(time.Now().Add(maxSilence)) // if it fails, so does the read
 	}
 
