@@ -106,28 +106,30 @@ func (s *Sender) serve(ctx context.Context, ticks <-chan time.Time, move func() 
 	}
 }
 
-// sendNext sends one message, and reports whether there was one.
+// sendNext sends one message, and reports whether there was one. The next call sends what the socket has kept of it.
 func (s *Sender) sendNext(ping bool, move func() *Conn, viaGRPC func(any) error) (bool, error) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
 	if s.side == nil {
 		s.side = move()
 	}
-	m := s.next()
 	if s.side == nil {
+		m := s.next()
 		if m == nil {
 			return false, nil
 		}
 		return true, viaGRPC(m)
 	}
 
+	if err := s.side.socket.drain(); err != nil {
+		return false, err
+	}
+	m := s.next()
 	if m == nil && ping {
 		m = empty
 	}
-	if m != nil {
-		if err := s.side.write(m); err != nil {
-			return false, err
-		}
+	if m == nil {
+		return false, nil
 	}
-	return m != nil, s.side.socket.drain()
+	return true, s.side.write(m)
 }
