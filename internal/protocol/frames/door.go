@@ -27,7 +27,8 @@ const (
 	// 'P', and a node's first answer with 0.
 	greeting  = 0xf1
 	ticketLen = 32
-	// maxSilence is how long a node waits for any byte on a side connection. That is enough for one late ping.
+	// maxSilence is how long a node waits to read or write any byte on a side connection. That is enough for one late
+	// ping. A node may hold a caller back, but a caller always reads its responses.
 	maxSilence = 2 * pingInterval
 )
 
@@ -141,6 +142,7 @@ func (d *Door) admit(conn net.Conn, s *socket) error {
 	if !ok {
 		return errors.New("frames: no stream has this ticket")
 	}
+	s.patience = maxSilence
 	stream, side := found.(*Stream), newConn(conn, s)
 	stream.offered.Store(side)
 	context.AfterFunc(stream.call.Context(), side.close)

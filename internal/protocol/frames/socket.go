@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // socket is the connection below TLS. Once it carries frames, Write never waits and never fails: the socket keeps what
@@ -14,7 +15,9 @@ type socket struct {
 	net.Conn
 	raw    syscall.RawConn // nil unless quick system calls are possible; without them, only drain writes
 	framed bool
-	heard  atomic.Bool // bytes have arrived since it was last cleared
+	// patience is how long drain waits while the kernel takes no byte. With 0, it waits for ever.
+	patience time.Duration
+	heard    atomic.Bool // bytes have arrived since it was last cleared
 
 	in transfer
 	mu struct { // TLS also writes from its reader, for alerts
@@ -102,11 +105,18 @@ func (s *socket) unsent() []byte {
 // drain waits until the kernel has taken all that was written. REQUIRES: no other call of drain is under way.
 func (s *socket) drain() error {
 	for b := s.unsent(); len(b) > 0; b = s.unsent() {
-		if _, err := s.Conn.Write(b); err != nil {
+		if s.patience > 0 {
+			_ = s.SetWriteDeadline(time.Now().Add(s.patience)) // if it fails, so does the write
+		}
+		n, err := s.Conn.Write(b)
+		if n == 0 {
+			_ = s.Close() // so that the reader fails too
 			return err
 		}
+		_ = s.SetWriteDeadline(time.Time{})
+
 		s.mu.Lock()
-		s.mu.unsent = append([]byte(nil), s.mu.unsent[len(b):]...)
+		s.mu.unsent = append([]byte(nil), s.mu.unsent[n:]...)
 		s.mu.Unlock()
 	}
 	return nil
