@@ -45,8 +45,11 @@ func (d *Door) Moved() int64 { return d.moved.Load() }
 type Stream struct {
 	door      *Door
 	call      grpc.ServerStream
-	offered   atomic.Pointer[Conn] // the connection that has presented the ticket
-	confirmed atomic.Pointer[Conn] // the same, once the caller has confirmed the move
+	confirmed atomic.Pointer[Conn] // the offered connection, once the caller has confirmed the move
+
+	// admitting is held while the node writes its greeting. The confirmation can arrive before that write returns.
+	admitting sync.Mutex
+	offered   *Conn // the connection that has presented the ticket
 }
 
 // Accept offers a side connection to the caller of a stream, if it has asked for one. Both end with the stream's context.
@@ -73,7 +76,9 @@ func (s *Stream) Recv(m Message) error {
 		if err := s.call.RecvMsg(m); err != nil {
 			return err
 		}
-		side = s.offered.Load()
+		s.admitting.Lock()
+		side = s.offered
+		s.admitting.Unlock()
 		if side == nil || m.SizeVT() > 0 {
 			return nil
 		}
@@ -142,17 +147,16 @@ func (d *Door) admit(conn net.Conn, s *socket) error {
 	if !ok {
 		return errors.New("frames: no stream has this ticket")
 	}
-	s.patience = maxSilence
-	stream, side := found.(*Stream), newConn(conn, s)
-	stream.offered.Store(side)
-	context.AfterFunc(stream.call.Context(), side.close)
+	stream := found.(*Stream)
 
+	stream.admitting.Lock()
+	defer stream.admitting.Unlock()
 	if _, err := conn.Write([]byte{greeting}); err != nil {
 		return err
 	}
-	if err := s.drain(); err != nil {
-		return err
-	}
+	s.patience = maxSilence
+	stream.offered = newConn(conn, s)
+	context.AfterFunc(stream.call.Context(), stream.offered.close)
 	return credentials.ErrConnDispatched
 }
 
