@@ -85,12 +85,12 @@ func (s *Stream) Recv(m Message) error {
 		s.confirmed.Store(side)
 		s.door.moved.Add(1)
 		context.AfterFunc(s.call.Context(), func() { s.door.moved.Add(-1) })
-		_ = side.conn.SetReadDeadline(time.Now().Add(maxSilence)) // if it fails, so does the read
+		time.AfterFunc(maxSilence, side.Interrupt) // gRPC may yet clear a deadline, at the end of its handshake
 	}
 
 	err := side.Recv(m)
 	for errors.Is(err, ErrInterrupted) && side.socket.heard.Swap(false) {
-		_ = side.conn.SetReadDeadline(time.Now().Add(maxSilence))
+		_ = side.conn.SetReadDeadline(time.Now().Add(maxSilence)) // if it fails, so does the read
 		err = side.Recv(m)
 	}
 	switch ended := s.call.Context().Err(); {
