@@ -117,7 +117,12 @@ func (p *Pool) Frames(address string, class Class) *frames.Dialer {
 	if p.detours.Credentials == nil {
 		return nil
 	}
-	d := &frames.Dialer{Address: address, Credentials: p.detours.Credentials, Dial: p.detours.Dial}
+	d := &frames.Dialer{Address: address, Credentials: p.detours.Credentials}
+	d.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := p.detours.Dial(ctx, address)
+		limitUnacknowledged(conn) // after a cut, a new connection works sooner than TCP's next retransmission
+		return conn, err
+	}
 	if class == Raft {
 		return d
 	}

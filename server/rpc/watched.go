@@ -19,9 +19,7 @@ type watchedConn struct {
 
 // watch returns a connection that calls doubt when it may be silent, and is closed when inUse ends.
 func watch(inUse context.Context, conn net.Conn, doubt func()) net.Conn {
-	if tcp, ok := conn.(*net.TCPConn); ok {
-		limitUnacknowledged(tcp)
-	}
+	limitUnacknowledged(conn)
 	c := &watchedConn{Conn: conn, release: context.AfterFunc(inUse, func() { _ = conn.Close() })}
 	c.silence = time.AfterFunc(watchdog.PingAfter, func() {
 		if c.unanswered.Swap(false) {

@@ -5,4 +5,4 @@ package rpc
 import "net"
 
 // limitUnacknowledged does nothing, because only Linux has TCP_USER_TIMEOUT.
-func limitUnacknowledged(*net.TCPConn) {}
+func limitUnacknowledged(net.Conn) {}
