@@ -47,16 +47,21 @@ func localDriver(t *testing.T, admit func(name string, by rawclient.Caller) bool
 	})
 	t.Cleanup(func() { d.Close(0) })
 
-	nodes := []*locuspb.NodeInfo{{StoreId: 1, Address: "here"}}
+	routeTo(d, "here")
+	require.NoError(t, d.Do(t.Context(), getOf("first")).Err)
+	synctest.Wait()
+	return d
+}
+
+// routeTo tells a driver that store 1 is at an address, and has the only range.
+func routeTo(d *Driver, address string) {
+	nodes := []*locuspb.NodeInfo{{StoreId: 1, Address: address}}
 	route := api.Route{Leaseholder: 1, Descriptor: &topology.Descriptor{
 		ID: 1, Span: keys.Span{Start: []byte("a"), End: []byte("z")}, Epoch: topology.Epoch{Bounds: 1, Conf: 1},
 		Replicas: []topology.Replica{{ID: 1, Store: 1, Role: topology.Voter}}, NextReplica: 2,
 	}}
 	d.SetNodes(nodes)
 	d.RoutesArrived(&locuspb.RoutesResponse{Nodes: nodes, Routes: []*locuspb.Route{api.RouteToProto(route)}})
-	require.NoError(t, d.Do(t.Context(), getOf("first")).Err)
-	synctest.Wait()
-	return d
 }
 
 func getOf(name string) clientcore.Op {
