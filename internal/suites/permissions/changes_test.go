@@ -174,7 +174,8 @@ func TestU10ConnectionsEndWithTheirCertificates(t *testing.T) {
 		db, connections := openWithRenewal(t, c, user)
 		require.Eventually(t, func() bool {
 			_, err := db.Keyspace(ks).Get(t.Context(), []byte("k"))
-			return !assert.NoError(t, err) || connections.Load() > int64(len(c.Nodes)) // so one was opened again
+			// Each node can have a connection and a side connection at first, so one was opened again.
+			return !assert.NoError(t, err) || connections.Load() > int64(2*len(c.Nodes))
 		}, patience, 50*time.Millisecond)
 	})
 }

@@ -5,6 +5,8 @@ package serving
 import (
 	"context"
 	"fmt"
+	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
@@ -79,11 +82,55 @@ func increment(_ context.Context, tx txn.Tx, nodes []int) (int, error) {
 	return 0, nil
 }
 
+// framedStreams returns the gauge locus_framed_streams of a node.
+func framedStreams(t *testing.T, n *locustest.Node) int {
+	t.Helper()
+	web := simnet.HTTPClient(t)
+	defer web.CloseIdleConnections()
+	resp, err := web.Get("http://" + n.HTTPAddr() + "/metrics")
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	streams, err := strconv.Atoi(string(regexp.MustCompile(`\nlocus_framed_streams (\d+)`).FindSubmatch(text)[1]))
+	require.NoError(t, err)
+	return streams
+}
+
+// onBothWires runs a test in fake time, once with streams that have just opened, and once with streams that have moved to
+// side connections. The test calls prepare before each fault, with the nodes that take part in it.
+func onBothWires(t *testing.T, test func(t *testing.T, prepare func(*locustest.Cluster, ...int))) {
+	t.Run("grpc", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { test(t, func(*locustest.Cluster, ...int) {}) })
+	})
+	t.Run("frames", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			test(t, func(c *locustest.Cluster, nodes ...int) {
+				ks := c.DB.Keyspace("spread")
+				for range 40 {
+					_, err := c.DB.Transact(t.Context(), func(tx *client.Tx) error {
+						for _, i := range nodes {
+							tx.Add(ks.Key(nodeKey(i)), 0)
+						}
+						return nil
+					})
+					require.NoError(t, err)
+				}
+				streams := 0
+				for _, i := range nodes {
+					streams += framedStreams(t, c.Nodes[i])
+				}
+				require.GreaterOrEqual(t, streams, 3*len(nodes), "two for Raft on each node, and one with the requests")
+			})
+		})
+	})
+}
+
 // Rule L30, over TLS. The first cut falls into a commit. Each node is cut from each other in turn, so some of the cuts
 // separate a node from the placement driver, and the second and third need the link that was cut before.
 func TestOneLinkIsCut(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothWires(t, func(t *testing.T, prepare func(*locustest.Cluster, ...int)) {
 		procedure := udf.Procedure("increment", increment, udf.Keyspaces("spread"))
 		ctx, c := t.Context(), locustest.New(t, locustest.Nodes(3), locustest.Permissions(), locustest.Functions(procedure))
 		ks := rangePerNode(t, c, 3)
@@ -104,6 +151,7 @@ func TestOneLinkIsCut(t *testing.T) {
 			}
 			require.NoError(t, transact())
 			require.NoError(t, call())
+			prepare(c, pair...)
 			link.Delay(10 * time.Millisecond)
 			time.AfterFunc(15*time.Millisecond, link.Cut)
 			within(t, 5*time.Second, transact)
@@ -131,10 +179,11 @@ func TestOneLinkIsCut(t *testing.T) {
 // Rule L31. The cut loses the response to a command that has taken effect.
 func TestAClientLeavesASilentConnection(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothWires(t, func(t *testing.T, prepare func(*locustest.Cluster, ...int)) {
 		ctx, c := t.Context(), locustest.New(t, locustest.Nodes(3))
 		ks := rangePerNode(t, c, 3)
 		for i, n := range c.Nodes {
+			prepare(c, i)
 			link := c.ClientLink(n)
 			link.Delay(10 * time.Millisecond)
 			time.AfterFunc(19*time.Millisecond, link.Cut)

@@ -1,0 +1,70 @@
+package locustest_test
+
+import (
+	"io"
+	"regexp"
+	"strconv"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/locustest"
+)
+
+// framedStreams returns the gauge locus_framed_streams of a node.
+func framedStreams(t *testing.T, n *locustest.Node) int {
+	t.Helper()
+	web := simnet.HTTPClient(t)
+	defer web.CloseIdleConnections()
+	resp, err := web.Get("http://" + n.HTTPAddr() + "/metrics")
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	streams, err := strconv.Atoi(string(regexp.MustCompile(`\nlocus_framed_streams (\d+)`).FindSubmatch(text)[1]))
+	require.NoError(t, err)
+	return streams
+}
+
+// move writes the key "k" until the client's stream to a node has moved to a side connection.
+func move(t *testing.T, n *locustest.Node, ks *client.Keyspace) {
+	t.Helper()
+	before := framedStreams(t, n)
+	for range 40 {
+		put(t, ks, "v")
+	}
+	require.Greater(t, framedStreams(t, n), before)
+}
+
+// Rule U31.
+func TestFramesAreCheckedAndCounted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), locustest.New(t, locustest.Permissions())
+		name := c.Keyspace(t).Name()
+		db := c.User(t, "ann", client.Grant{Permission: client.PermissionWrite, Keyspace: name, Prefix: []byte("k")})
+		ks := db.Keyspace(name)
+		move(t, c.Nodes[0], ks)
+
+		requests := func() uint64 {
+			list, err := c.DB.Activities(ctx, client.ActivityFilter{Owner: "ann", Kind: client.ActivityConnection})
+			require.NoError(t, err)
+			require.Len(t, list.Activities, 1, "a side connection is a part of its stream's connection")
+			return list.Activities[0].Requests
+		}
+		counted, before := requests(), db.Stats()
+		for range 100 {
+			put(t, ks, string(make([]byte, 1000)))
+		}
+		require.GreaterOrEqual(t, requests()-counted, uint64(100))
+		require.Greater(t, db.Stats().BytesSent-before.BytesSent, uint64(100*1000))
+		require.Greater(t, db.Stats().BytesReceived-before.BytesReceived, uint64(100*20))
+
+		_, err := ks.Put(ctx, []byte("other"), nil)
+		require.ErrorIs(t, err, client.ErrPermission)
+		require.Equal(t, 1, framedStreams(t, c.Nodes[0]))
+	})
+}
