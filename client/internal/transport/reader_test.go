@@ -217,10 +217,13 @@ func TestAResponseIsReadWithoutAwait(t *testing.T) {
 	for range 3 {
 		n.rest()
 		time.Sleep(2 * turn.Limit) // so that no earlier alarm helps
+		before, _ := n.driver.Stats()
 		p, err := n.driver.Start(t.Context(), getOf("key"))
 		require.NoError(t, err)
 		require.Eventually(t, func() bool { return len(p.w.ready) > 0 }, patience, time.Millisecond)
 		require.NoError(t, n.driver.Await(t.Context(), p).Err)
+		after, _ := n.driver.Stats()
+		require.Equal(t, before.Requests+1, after.Requests, "no second attempt has made the link read")
 	}
 }
 
