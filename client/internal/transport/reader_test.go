@@ -164,7 +164,8 @@ func (n *tcpNode) rest() {
 // whileReading starts a get, and calls f when half of its response is sent. The node sends the rest once the get has
 // returned. It reports whether the caller was reading, which it does only until the alarm rings.
 func (n *tcpNode) whileReading(ctx context.Context, op clientcore.Op, f func()) (reading bool, err error) {
-	r, seen, returned := n.reader(), make(chan bool, 1), make(chan struct{})
+	r := n.reader()
+	seen, returned := make(chan bool, 1), make(chan struct{})
 	defer close(returned)
 	midway := func() {
 		seen <- r.lent.Load() != nil
@@ -212,24 +213,31 @@ func TestACallerThatReadsCanLeave(t *testing.T) {
 	}
 }
 
+// stopTimer prevents pings and retries, which would make a stalled link read again.
+func (n *tcpNode) stopTimer() {
+	n.driver.mu.Lock()
+	defer n.driver.mu.Unlock()
+	n.driver.timer.Stop()
+	n.driver.wakeAt = 1 // no later instant sets it again
+}
+
 func TestAResponseIsReadWithoutAwait(t *testing.T) {
 	n := startTCPNode(t)
+	n.stopTimer()
 	for range 3 {
 		n.rest()
 		time.Sleep(2 * turn.Limit) // so that no earlier alarm helps
-		before, _ := n.driver.Stats()
 		p, err := n.driver.Start(t.Context(), getOf("key"))
 		require.NoError(t, err)
 		require.Eventually(t, func() bool { return len(p.w.ready) > 0 }, patience, time.Millisecond)
 		require.NoError(t, n.driver.Await(t.Context(), p).Err)
-		after, _ := n.driver.Stats()
-		require.Equal(t, before.Requests+1, after.Requests, "no second attempt has made the link read")
 	}
 }
 
 // The connection changes hands all the time. A response that nobody reads would stall the round's last caller.
 func TestCallersComeAndGo(t *testing.T) {
 	n := startTCPNode(t)
+	n.stopTimer()
 	for round := 0; round < 1500 && !t.Failed(); round++ {
 		var callers sync.WaitGroup
 		for i := range []int{1, 2, 1, 3, 20}[round%5] {
@@ -240,7 +248,9 @@ func TestCallersComeAndGo(t *testing.T) {
 					defer cancel()
 					n.driver.Do(ctx, getOf("large"))
 				case 1:
-					_, err := n.driver.DoAll(t.Context(), []clientcore.Op{getOf("a"), getOf("b")}, patience)
+					ctx, cancel := context.WithTimeout(t.Context(), patience)
+					defer cancel()
+					_, err := n.driver.DoAll(ctx, []clientcore.Op{getOf("a"), getOf("b")}, patience)
 					assert.NoError(t, err)
 				default:
 					n.get(string(rune('a' + i)))
