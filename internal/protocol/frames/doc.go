@@ -26,7 +26,8 @@
 // Tests: TestAStolenTicketIsUseless, TestTheSideConnectionEndsWithItsStream, TestASilentSideConnectionEndsItsStream.
 //
 // The caller's messages arrive in order, also across the move. Those of the node may overtake each other at the move.
-// Each end buffers one frame for reading and one for writing, and TCP's flow control stops a sender beyond that.
+// Each end buffers one frame for reading and one for writing, and TCP's flow control stops a sender beyond that. A node
+// may hold a caller back for any time, but ends the stream of a caller that takes no bytes for 10 to 20 seconds.
 //
 // Start reading at call.go and door.go, then sender.go.
 package frames
