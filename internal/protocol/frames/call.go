@@ -131,7 +131,8 @@ func (d *Dialer) connect(ctx context.Context, stream grpc.ClientStream) *Conn {
 
 // greet makes the TLS handshake, and presents the ticket.
 func (d *Dialer) greet(ctx context.Context, raw net.Conn, ticket string) (net.Conn, error) {
-	name := d.Credentials.Info().ServerName //nolint:staticcheck // gRPC expects this name on the stream's connection
+	//lint:ignore SA1019 gRPC expects this name on the stream's connection
+	name := d.Credentials.Info().ServerName
 	conn, _, err := d.Credentials.ClientHandshake(ctx, cmp.Or(name, d.Address), raw)
 	if err != nil {
 		return nil, err
