@@ -144,7 +144,8 @@ func (n *tcpNode) get(key string) bool {
 	ctx, cancel := context.WithTimeout(n.t.Context(), patience)
 	defer cancel()
 	done := n.driver.Do(ctx, getOf(key))
-	return assert.NoError(n.t, done.Err) && assert.True(n.t, bytes.Equal(valueOf(key), done.Response.GetGet().GetValue()))
+	value := done.Response.GetGet().GetValue()
+	return assert.NoError(n.t, done.Err) && assert.True(n.t, bytes.Equal(valueOf(key), value))
 }
 
 func (n *tcpNode) reader() *reader {

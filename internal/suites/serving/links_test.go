@@ -97,7 +97,7 @@ func framedStreams(t *testing.T, n *locustest.Node) int {
 	return streams
 }
 
-// onBothWires runs a test in fake time, once with streams that have just opened, and once with streams that have moved to
+// onBothWires runs a test in fake time, once with new streams, and once with streams that have moved to
 // side connections. The test calls prepare before each fault, with the nodes that take part in it.
 func onBothWires(t *testing.T, test func(t *testing.T, prepare func(*locustest.Cluster, ...int))) {
 	t.Run("grpc", func(t *testing.T) {
