@@ -259,3 +259,21 @@ func TestA13UrgentCommands(t *testing.T) {
 		})
 	}
 }
+
+// Rule A13: an entry that was not held back, such as that of a job's step, does not use up its range's admission.
+func TestA13AJobDoesNotTakeTheAdmission(t *testing.T) {
+	b := newBusyStore(t, 12, nearLink)
+	b.writers[0].link -= time.Millisecond // its entries are applied while the rest of their cohort is in flight
+	q := b.n.replica(b.writers[0].id).seq
+	wake := q.member.Wake
+	q.member.Wake = func() {
+		q.queueStep(&command{share: 1, done: func(*locuspb.Response) {}, act: func(b *batch) (*locuspb.Response, error) {
+			b.closing = true
+			return &locuspb.Response{}, nil
+		}})
+		wake()
+	}
+	require.NotZero(t, b.runFor(300*time.Millisecond))
+	b.runFor(300 * time.Millisecond)
+	require.Empty(t, slowPuts(t, b.writers, cohort.MaxWait))
+}

@@ -327,6 +327,7 @@ func (q *sequencer) step() {
 		q.putBack(cmds)
 		return
 	}
+	q.member.Proceed()
 	if cmds[0].change != nil {
 		// The change was taken because nothing is in flight. That may not have been so yet when the state was fixed, so
 		// the descriptor is read again (rule A2).
@@ -622,7 +623,7 @@ func (q *sequencer) propose(b *batch) {
 	}
 	f.rode = b.rode
 	if _, prompt := q.cohortLimitLocked(f.proposed); prompt {
-		f.cohort = q.r.store.cohorts.Proposed(&q.member, f.proposed)
+		f.cohort = q.r.store.cohorts.Proposed(f.proposed)
 	}
 	q.mu.inflight = append(q.mu.inflight, f)
 	q.mu.ceiling.evaluating, q.mu.ceiling.renewAt = 0, f.ceiling.Add(-ceilingLead/2)

@@ -12,6 +12,7 @@ package cohort
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -53,15 +54,18 @@ type Gate struct {
 	waiting   []*Member
 }
 
-// Member is a range. Its state is guarded by the Gate.
+// Member is a range.
 type Member struct {
 	// Wake is called when the range is admitted. It must neither wait nor call the Gate.
 	Wake func()
 
-	waits bool
-	// admitted lasts until the range proposes.
-	admitted bool
+	waits    bool // guarded by the Gate
+	admitted atomic.Bool
 }
+
+// Proceed ends the range's admission. It is called when the commands that may have waited are evaluated. Other entries
+// of the range, such as the steps of jobs, must not end it, or these commands could wait for one cohort after another.
+func (m *Member) Proceed() { m.admitted.Store(false) }
 
 // Ticket identifies the cohort of an entry. The zero Ticket is that of an entry for which nobody waits.
 type Ticket uint64
@@ -71,7 +75,7 @@ type Ticket uint64
 func (g *Gate) Holds(m *Member, now, limit time.Duration) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if m.admitted || g.flying < fewEntries || now-g.busySince < MaxWait {
+	if m.admitted.Load() || g.flying < fewEntries || now-g.busySince < MaxWait {
 		return false
 	}
 	if len(g.waiting) == 0 {
@@ -85,11 +89,10 @@ func (g *Gate) Holds(m *Member, now, limit time.Duration) bool {
 	return true
 }
 
-// Proposed counts an entry of a range. The caller passes the result to Applied, unless the entry is lost.
-func (g *Gate) Proposed(m *Member, now time.Duration) Ticket {
+// Proposed counts an entry. The caller passes the result to Applied, unless the entry is lost.
+func (g *Gate) Proposed(now time.Duration) Ticket {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	m.admitted = false
 	g.flying++
 	if g.busySince == 0 {
 		g.busySince = now
@@ -126,7 +129,8 @@ func (g *Gate) expire(t Ticket) {
 // admitLocked begins the next cohort with all ranges that wait.
 func (g *Gate) admitLocked() {
 	for _, m := range g.waiting {
-		m.waits, m.admitted = false, true
+		m.waits = false
+		m.admitted.Store(true)
 		m.Wake()
 	}
 	g.ended++
