@@ -85,6 +85,7 @@ type Store struct {
 	applier   *applier
 	logWriter *logWriter
 	cohorts   cohort.Gate
+	riders    atomic.Int32 // unlocks that have ridden and are not answered (rule T34)
 	logs      *logKeeper
 	disk      Queue
 	holds     *retention.Holds

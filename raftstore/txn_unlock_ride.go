@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
@@ -12,6 +13,10 @@ import (
 // undeliveredPause, after which the anchor looks at the message again, and below the second after which a lock asks for
 // its outcome.
 const maxRide = 200 * time.Millisecond
+
+// maxRiders bounds the unlocks that ride on one store. Each takes one of the 1024 slots of its sender's stream, which
+// also carries the requests that commits wait for (rule T9), and the unlocks that are awaited.
+const maxRiders = 512
 
 // ride is what a sequencer needs to decide whether unlocks wait. Only the evaluation uses it, except for awaited.
 type ride struct {
@@ -34,7 +39,7 @@ func (r *ride) noteGrant(ts hlc.Timestamp) {
 // Rule T34: An unlock rides on the next entry, unless its lock may be in somebody's way.
 // The unlock of a commit waits for up to 200 ms, or until the tick after that if the Executor is no Timer. It does so
 // only if the range has no reservations, and has granted its last two locks within 200 ms, so that another entry is
-// likely. Its entry may then wait for a cohort like any other (rule A13).
+// likely. At most 512 unlocks ride on a store. After a ride, the entry may wait for a cohort like any other (rule A13).
 //
 // A read, feed or command that meets a lock, on any replica, hurries the unlocks of that lock and of all earlier ones,
 // whether or not they have arrived. Locks of the next three seconds (Options.RidePause) do not ride.
@@ -58,9 +63,8 @@ func (q *sequencer) ridesLocked(now time.Duration) bool {
 		if hlc.Timestamp(c.req.GetUnlock().GetGranted()) <= from { // it is 0 for all other commands
 			return false
 		}
-		if c.ridesUntil == 0 {
-			c.ridesUntil = now + maxRide
-			s.metrics.rides.Add(1)
+		if c.ridesUntil == 0 && !s.beginRide(c, now) {
+			return false
 		}
 	}
 	left := q.mu.waiting[0].ridesUntil - now
@@ -74,6 +78,22 @@ func (q *sequencer) ridesLocked(now time.Duration) bool {
 		})
 	}
 	return left > 0
+}
+
+// beginRide makes an unlock ride, unless the store has too many that do.
+func (s *Store) beginRide(c *command, now time.Duration) bool {
+	if s.riders.Add(1) > maxRiders {
+		s.riders.Add(-1)
+		return false
+	}
+	done := c.done
+	c.done = func(resp *locuspb.Response) {
+		s.riders.Add(-1)
+		done(resp)
+	}
+	c.ridesUntil = now + maxRide
+	s.metrics.rides.Add(1)
+	return true
 }
 
 // hurry is called when the lock with a timestamp is in somebody's way. A follower tells its leader, once for each

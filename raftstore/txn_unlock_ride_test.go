@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 )
 
 // newRidingBank returns a bank whose participant has just granted a lock, so that the unlock of the next one rides.
@@ -180,4 +182,44 @@ func TestT34ChangesOfTheRange(t *testing.T) {
 		b.tick(int(undeliveredPause/testTick) + 1)
 		b.want("p", "15")
 	})
+}
+
+// Rule T34: the unlocks that ride leave room on their stream, which also carries what commits are waiting for.
+func TestT34AStoreBoundsItsRiders(t *testing.T) {
+	const each = pacedCommands - 1
+	b := newBank(t)
+	b.keep("Settle")
+	n := b.node(2)
+	var unlocks []*pending
+	for i := maxRiders/each + 2; i > 0; i-- {
+		id, prefix := ids.RangeID(100+i), fmt.Sprintf("r%02d", i)
+		b.split(participant, prefix, id)
+		if b.leaseholder(id) != n {
+			b.elect(id, 2)
+		}
+	}
+	for i := maxRiders/each + 2; i > 0; i-- {
+		id := ids.RangeID(100 + i)
+		var ends []*locuspb.Unlock
+		for age := range byte(each) {
+			k := fmt.Sprintf("r%02d-%d", i, age)
+			req := b.lockOf(age, k)
+			m := &locuspb.Unlock{Key: key(k), End: key("zz"), Id: req.GetLock().Id}
+			m.Granted = b.ok(id, req).resp.GetLock().Granted
+			ends = append(ends, withWrites(m, k+"=1"))
+		}
+		for _, m := range ends {
+			unlocks = append(unlocks, n.send(id, &locuspb.Request{Op: &locuspb.Request_Unlock{Unlock: m}}))
+		}
+		b.settle()
+	}
+	unlocks = slices.DeleteFunc(unlocks, (*pending).answered)
+	require.LessOrEqual(t, len(unlocks), maxRiders)
+	require.Greater(t, len(unlocks), maxRiders-each)
+
+	b.elapse(maxRide)
+	n.tickAlarms()
+	b.settle()
+	require.Empty(t, slices.DeleteFunc(unlocks, (*pending).answered))
+	require.Zero(t, n.riders.Load())
 }
