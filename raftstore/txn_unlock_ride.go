@@ -20,7 +20,8 @@ const maxRiders = 512
 
 // ride is what a sequencer needs to decide whether unlocks wait. Only the evaluation uses it, except for awaited.
 type ride struct {
-	// awaited is the timestamp of the newest lock that has been in somebody's way.
+	// awaited is the timestamp of the newest lock that has been in somebody's way. A follower reports locks and stale
+	// reads with the same message, so a stale read raises it too.
 	awaited atomic.Uint64
 	// granted is the timestamp of the last lock. frequent: it came within maxRide of the one before.
 	granted  hlc.Timestamp
@@ -34,7 +35,8 @@ func (r *ride) noteGrant(ts hlc.Timestamp) {
 	r.granted = ts
 }
 
-// ridesLocked reports whether all waiting commands are unlocks that can wait for another entry.
+// ridesLocked reports whether all waiting commands are unlocks that can wait for another entry. Job steps,
+// slow calls and postponed commands have entries of their own, which take no unlock along.
 //
 // Rule T34: An unlock rides on the next entry, unless its lock may be in somebody's way.
 // The unlock of a commit waits for up to 200 ms, or until the tick after that if the Executor is no Timer. It does so
@@ -42,7 +44,8 @@ func (r *ride) noteGrant(ts hlc.Timestamp) {
 // likely. At most 512 unlocks ride on a store. After a ride, the entry may wait for a cohort like any other (rule A13).
 //
 // A read, feed or command that meets a lock, on any replica, hurries the unlocks of that lock and of all earlier ones,
-// whether or not they have arrived. Locks of the next three seconds (Options.RidePause) do not ride.
+// whether or not they have arrived. Locks of the next three seconds (Options.RidePause) do not ride. A response
+// that waits for the delivery of its commit (rule T9) hurries nothing, and may be late by one ride.
 //
 // A command that meets a lock whose unlock has ridden on the same entry is never refused for it (rule T4). It is
 // evaluated again at once (rule T6), and its entry does not wait for that of the unlock.
@@ -96,8 +99,9 @@ func (s *Store) beginRide(c *command, now time.Duration) bool {
 	return true
 }
 
-// hurry is called when the lock with a timestamp is in somebody's way. A follower tells its leader, once for each
-// timestamp. If that message is lost, the unlock rides for at most maxRide. REQUIRES: no lock is held.
+// hurry is called when the lock with a timestamp is in somebody's way. A follower tells its leader, unless it has told
+// it of this lock or a later one. The leader also counts that as a stale read (rule D12). If the message is lost, the
+// unlock rides for at most maxRide. REQUIRES: no mutex is held.
 func (r *Replica) hurry(granted hlc.Timestamp) {
 	awaited := &r.seq.ride.awaited
 	for {
