@@ -88,6 +88,7 @@ func (r *reader) readUntil(ready <-chan struct{}) {
 	}
 	r.lent.Store(side)
 	r.alarm.Set()
+	side.Expect()
 	for len(ready) == 0 && r.due.Load() > 0 {
 		m := new(locuspb.BatchResponse)
 		if side.Recv(m) != nil {

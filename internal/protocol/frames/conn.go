@@ -93,6 +93,10 @@ func (c *Conn) read(m Message) (size int, err error) {
 	return body.Len(), m.UnmarshalVT(body.Bytes()) // it copies what it keeps
 }
 
+// Expect tells the next Recv that a message is about to arrive, so it may poll briefly before it sleeps. Only the reader
+// may call it.
+func (c *Conn) Expect() { c.socket.poller.wanted = true }
+
 // Idle reports whether nothing has been read beyond the last message.
 func (c *Conn) Idle() bool { return c.in.Buffered() == 0 }
 

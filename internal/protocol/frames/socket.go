@@ -19,8 +19,9 @@ type socket struct {
 	patience time.Duration
 	heard    atomic.Bool // bytes have arrived since it was last cleared
 
-	in transfer
-	mu struct { // TLS also writes from its reader, for alerts
+	in     transfer
+	poller poller
+	mu     struct { // TLS also writes from its reader, for alerts
 		sync.Mutex
 		out    transfer
 		unsent []byte
@@ -43,8 +44,11 @@ func newSocket(conn net.Conn) *socket {
 	}
 	in, out := &s.in, &s.mu.out
 	in.call = func(fd uintptr) bool {
-		in.n, in.err = quickRead(fd, in.bytes)
-		return in.err != syscall.EAGAIN
+		read := func() bool {
+			in.n, in.err = quickRead(fd, in.bytes)
+			return in.err != syscall.EAGAIN
+		}
+		return read() || s.poller.poll(read)
 	}
 	out.call = func(fd uintptr) bool {
 		out.n = quickWrite(fd, out.bytes)
