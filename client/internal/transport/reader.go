@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/protocol/frames"
 )
@@ -18,16 +17,18 @@ import (
 // Invariant: while a response is due, somebody reads, or the alarm is set. The alarm also interrupts a caller that reads,
 // so the caller notices the end of its context or of its operation at most turn.Limit late.
 type reader struct {
-	deliver func(*locuspb.BatchResponse)
-	due     atomic.Int64                // requests without a response; a node answers each exactly once
-	free    atomic.Pointer[frames.Conn] // the side connection, while nobody reads it
-	lent    atomic.Pointer[frames.Conn] // the side connection, while a caller reads it
-	summons chan struct{}               // of capacity 1: the link's goroutine is the reader again
-	alarm   turn.Alarm
+	d     *Driver
+	due   atomic.Int64                // requests without a response; a node answers each exactly once
+	free  atomic.Pointer[frames.Conn] // the side connection, while nobody reads it
+	lent  atomic.Pointer[frames.Conn] // the side connection, while a caller reads it
+	alarm turn.Alarm
+	// summons makes the link's goroutine the reader again, and may bring it a frame to deliver. Only the holder of the
+	// connection sends, so there is always room.
+	summons chan *locuspb.BatchResponse
 }
 
-func (r *reader) init(deliver func(*locuspb.BatchResponse)) {
-	r.deliver, r.summons = deliver, make(chan struct{}, 1)
+func (r *reader) init(d *Driver) {
+	r.d, r.summons = d, make(chan *locuspb.BatchResponse, 1)
 	r.alarm.Ring = func() {
 		if side := r.lent.Load(); side != nil {
 			side.Interrupt()
@@ -42,7 +43,7 @@ func (r *reader) rests() bool { return r.free.Load() != nil }
 // summon makes the link's goroutine the reader, if a response is due and nobody reads.
 func (r *reader) summon() {
 	if r.rests() && r.due.Load() > 0 && r.free.Swap(nil) != nil {
-		mailbox.Signal(r.summons)
+		r.summons <- nil
 	}
 }
 
@@ -67,13 +68,16 @@ func (r *reader) receive(ctx context.Context, from frames.Source) error {
 
 		due := r.due.Add(-int64(len(m.Responses)))
 		if due > 0 || side == nil || !side.Direct() {
-			r.deliver(m)
+			r.d.delivered(m)
 			continue
 		}
 		r.release(side) // before the caller wakes and sends its next request
-		r.deliver(m)
+		r.d.delivered(m)
 		select {
-		case <-r.summons:
+		case left := <-r.summons:
+			if left != nil {
+				r.d.delivered(left)
+			}
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -81,6 +85,8 @@ func (r *reader) receive(ctx context.Context, from frames.Source) error {
 }
 
 // readUntil reads on a caller's goroutine, if nobody else does, until ready has a value or the alarm rings.
+// It leaves other completers than waiters to the link's goroutine. They may call a user's function, which could wait
+// for a lock that the caller holds.
 func (r *reader) readUntil(ready <-chan struct{}) {
 	side := r.free.Swap(nil)
 	if side == nil {
@@ -95,7 +101,12 @@ func (r *reader) readUntil(ready <-chan struct{}) {
 			break // the link's goroutine goes on, or gets the same error
 		}
 		r.due.Add(-int64(len(m.Responses)))
-		r.deliver(m)
+		if !r.d.forWaiters(m) {
+			r.lent.Store(nil)
+			r.summons <- m
+			return
+		}
+		r.d.delivered(m)
 	}
 	r.lent.Store(nil)
 	r.release(side)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -280,5 +281,24 @@ func TestANodeDiesWhileItsLinkRests(t *testing.T) {
 		n.serve(n.address)
 		n.rest()
 		require.NotSame(t, &l.reader, n.reader())
+	}
+}
+
+// stackCompleter reports the stack of the goroutine that completes its operation.
+type stackCompleter chan string
+
+func (c stackCompleter) Complete(clientcore.Done) { c <- string(debug.Stack()) }
+
+// A Completer may call a user's function (client.BulkEvents), which may need a lock that the reading caller holds.
+func TestACallerRunsNoCompleterOfOthers(t *testing.T) {
+	n := startTCPNode(t)
+	for range 50 { // in some rounds, the alarm rings first
+		stack, op := make(stackCompleter, 1), getOf("key")
+		op.Tag = stack
+		_, err := n.driver.submit(op)
+		require.NoError(t, err)
+		n.reader().readUntil(nil)
+		require.NotContains(t, <-stack, "readUntil")
+		n.rest()
 	}
 }
