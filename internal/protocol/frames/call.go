@@ -60,7 +60,7 @@ func (c Call) Run(ctx context.Context) error {
 		return err
 	}
 
-	// The first failure stops the sender. The others end by themselves, or else after the grace.
+	// The first failure stops the sender. The receivers end by themselves, or else after the grace.
 	healthy, fail := context.WithCancelCause(ctx)
 	context.AfterFunc(healthy, func() { time.AfterFunc(grace, cancel) })
 	var tasks sync.WaitGroup

@@ -50,7 +50,8 @@ func (s *Sender) Wake() {
 	mailbox.Signal(s.Woken)
 }
 
-// Run sends a message on the calling goroutine, if that needs no waiting. It leaves all else to the sender's goroutine.
+// Run sends up to two messages on the calling goroutine, if that needs no waiting. It leaves the rest to the
+// sender's goroutine.
 func (s *Sender) Run() {
 	s.deferred.Store(false)
 	if !s.sending.TryLock() {

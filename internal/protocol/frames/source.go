@@ -25,7 +25,7 @@ const loneItems = 2
 
 // Receive passes each message of a source to handle, until either fails. items counts what a message carries. A lone
 // message is handled in a turn. The calls of handle do not overlap, but may be on different goroutines. Receive
-// does not wait for the steps of a turn; their owners do.
+// may return while a step of its turn is still running, so whoever owns the step must wait for it when closing.
 func Receive[T any, M interface {
 	*T
 	Message

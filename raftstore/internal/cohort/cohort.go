@@ -27,10 +27,10 @@ const (
 // concurrent use.
 //
 // Rule A13: A range waits for other ranges only on a saturated store, and for at most 100 ms.
-// Ranges wait while three entries are in flight, if the store has had entries in flight for 100 ms without a pause.
-// They are all admitted when fewer remain, or when the limit of the first has passed. The entries that are still in
-// flight are then forgotten, so one that is never applied delays at most one cohort. If the Executor is no Timer, the
-// limit is noticed at the next tick.
+// Ranges wait while three or more entries are in flight, if the store has had entries in flight for 100 ms without a
+// pause. They are all admitted when fewer remain, or when the first of them has waited for its limit. The entries that
+// are still in flight are then forgotten, so one that is never applied delays at most one cohort. If the Executor is no
+// Timer, the limit is noticed at the next tick.
 //
 // The limit follows the time that appends spend in the store's own log writer. A range neither waits nor is waited for
 // if its entries take longer than the limit, or if none of them has taken less than 15 ms.

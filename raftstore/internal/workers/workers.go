@@ -32,7 +32,8 @@ type Group struct {
 	wake *sync.Cond
 }
 
-// Start starts n workers. Unless turns is nil, they may run the group's steps too. The caller must close the group.
+// Start starts n workers. Turns may run the group's steps too, unless turns is nil.
+// The caller must close the group.
 func Start(n int, turns *turn.Turns) *Group {
 	g := &Group{turns: turns}
 	g.wake = sync.NewCond(&g.mu.Mutex)

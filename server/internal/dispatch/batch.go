@@ -324,7 +324,7 @@ func responseSize(resp *locuspb.Response) int {
 	return resp.SizeVT()
 }
 
-// answer queues an answer, which occupies its slot and its weight until it is sent.
+// answer queues an answer, which occupies its slot and its weight until the sender takes it.
 func (b *batchStream) answer(resp *locuspb.Response, used occupied) {
 	if used.slots[slotNone] > 0 {
 		used.pages = int64(resp.SizeVT())
@@ -350,7 +350,7 @@ func (b *batchStream) nextFrame(ctx context.Context) frames.Message {
 	return &locuspb.BatchResponse{Clock: uint64(b.d.c.Clock.Hint()), Responses: responses}
 }
 
-// occupied is what a request, or the requests of a frame of answers, occupy until the answers are sent.
+// occupied is what a request, or the requests of a frame of answers, occupy until the sender takes the answers.
 type occupied struct {
 	slots         [slots]int64
 	weight, pages int64
