@@ -109,7 +109,7 @@ func backupAge(s *sample) float64 {
 func takeSample(n *node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
-		framed: n.frames.Moved(),
+		framed:   n.frames.Moved(),
 		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.diskAdmission.Refused.Load(), requests: n.loads.Requests(),
 		slowRequests: n.tracker.SlowRequests(),
 		engineBytes:  n.engine.Size(), logBytes: n.raftLog.Size(), ready: n.unready() == "", runs: n.gateway.Stats(), shuffle: n.pipelines.Worker.Stats(),

@@ -1,6 +1,6 @@
 // Package frames moves the messages of a Batch or Raft stream from gRPC to a plain connection. gRPC passes each message
 // through two goroutines at each end. On a side connection, the goroutine that has a message writes it, and the one that
-// wants a message reads it.
+// wants a message reads it. A lone caller polls briefly before it sleeps, as long as that pays (poll.go).
 //
 //	caller (Call)                                        node (Door)
 //	  │── opens the gRPC stream, asks for frames ─────────▶│
@@ -27,7 +27,7 @@
 //
 // The caller's messages arrive in order, also across the move. Those of the node may overtake each other at the move.
 // Each end buffers one frame for reading and one for writing, and TCP's flow control stops a sender beyond that. A node
-// may hold a caller back for any time, but ends the stream of a caller that takes no bytes for 10 to 20 seconds.
+// may hold a client back for any time, but ends the stream of a caller that takes no bytes for 10 to 20 seconds.
 //
 // Start reading at call.go and door.go, then sender.go.
 package frames
