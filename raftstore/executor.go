@@ -189,8 +189,8 @@ func escapes(q Queue) bool {
 }
 
 // beginTurn is workers.Queue.BeginTurn for a queue of any Executor.
-func (s *Store) beginTurn(q Queue) {
-	pool, _ := s.exec.(*Pool)
+func beginTurn(exec Executor, q Queue) {
+	pool, _ := exec.(*Pool)
 	if own, ok := q.(*workers.Queue); ok && pool != nil {
 		own.BeginTurn(pool.turns)
 	}

@@ -115,7 +115,7 @@ func (w *logWriter) sync(tasks []*appendTask, since time.Duration, needed bool) 
 		w.gap.observe(len(tasks), now-since)
 	}
 	if len(tasks) == 1 && !w.waits() {
-		w.s.beginTurn(w.queue) // it sends the responses, and applies what they commit
+		beginTurn(w.s.exec, w.queue) // it sends the responses, and applies what they commit
 	}
 	for _, t := range tasks {
 		invariant.Check(needed || t.durable == nil && len(t.responses) == 0,

@@ -338,7 +338,7 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl
 		}
 		if req.Consistency.GetLevel() == locuspb.ConsistencyLevel_EVENTUAL {
 			if v.locks != nil {
-				r.hurryAll(v.locks.ExclusiveIn(read))
+				r.seq.hurryAll(v.locks.ExclusiveIn(read))
 			}
 			v.locks, v.locksSince = nil, 0 // it waits for nobody
 		}

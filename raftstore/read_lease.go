@@ -221,13 +221,13 @@ func (d *steadyReads) noteStale(r *Replica, s *replicaState, oldest hlc.Timestam
 	if recurs := d.stale.Note(now); recurs && s.isLeader {
 		d.expect(r, &d.stale)
 	} else {
-		r.reportStaleRead(s, oldest)
+		reportStaleRead(r, s, oldest)
 	}
 }
 
 // reportStaleRead tells a follower's leader of a read that needs the timestamp oldest: for it to be closed (rule
 // D12), or for the locks up to it to end (rule T34).
-func (r *Replica) reportStaleRead(s *replicaState, oldest hlc.Timestamp) {
+func reportStaleRead(r *Replica, s *replicaState, oldest hlc.Timestamp) {
 	o := &r.store.opts
 	if s.desc == nil || s.isLeader {
 		return

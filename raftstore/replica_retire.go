@@ -127,7 +127,7 @@ func (s *Store) answerMembershipQuery(env *locuspb.RaftEnvelope) {
 	}
 	switch _, member := st.desc.Replica(ids.ReplicaID(env.FromReplica)); {
 	case member && env.Oldest != 0: // the follower reports stale reads (rule D12), or a lock in its way (rule T34)
-		r.hurry(hlc.Timestamp(env.Oldest))
+		r.seq.hurry(hlc.Timestamp(env.Oldest))
 		r.steady.noteStale(r, &st, hlc.Timestamp(env.Oldest))
 	case member:
 		r.post(raftInput{run: func() { r.repeatQuiesce(ids.ReplicaID(env.FromReplica)) }})

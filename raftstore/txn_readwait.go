@@ -53,7 +53,7 @@ func (r *Replica) awaitLocks(held []*locks.Lock, start []byte, goal lockGoal, do
 	s := r.store
 	all, w := &s.lockWaiters, &lockWaiter{r: r, locks: held, key: held[0].WriteFrom(start), goal: goal, since: s.opts.Monotonic(), done: done}
 	s.metrics.lockWaits.Add(1)
-	r.hurryAll(held)
+	r.seq.hurryAll(held)
 	all.mu.Lock()
 	if all.length.Add(1) > maxLockWaiters { // counted first, so that an entry which is published from now on looks at the list
 		w.err = r.lockedTooLong(w.key)

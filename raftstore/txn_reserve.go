@@ -76,7 +76,7 @@ func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*
 			q.reserved.Acquire(key, want, now)
 		}
 		if l := q.locks.Exclusive(key); l != nil {
-			r.hurry(l.Granted)
+			r.seq.hurry(l.Granted)
 		}
 		if len(q.leaving) > 0 || q.reserved.Waiters() > 0 {
 			q.schedule() // only a step removes applied writes from the overlay, or takes commands that were held back

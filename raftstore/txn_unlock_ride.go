@@ -66,7 +66,7 @@ func (q *sequencer) ridesLocked(now time.Duration) bool {
 		if hlc.Timestamp(c.req.GetUnlock().GetGranted()) <= from { // it is 0 for all other commands
 			return false
 		}
-		if c.ridesUntil == 0 && !s.beginRide(c, now) {
+		if c.ridesUntil == 0 && !q.beginRide(c, now) {
 			return false
 		}
 	}
@@ -84,7 +84,8 @@ func (q *sequencer) ridesLocked(now time.Duration) bool {
 }
 
 // beginRide makes an unlock ride, unless the store has too many that do.
-func (s *Store) beginRide(c *command, now time.Duration) bool {
+func (q *sequencer) beginRide(c *command, now time.Duration) bool {
+	s := q.r.store
 	if s.riders.Add(1) > maxRiders {
 		s.riders.Add(-1)
 		return false
@@ -102,8 +103,8 @@ func (s *Store) beginRide(c *command, now time.Duration) bool {
 // hurry is called when the lock with a timestamp is in somebody's way. A follower tells its leader, unless it has told
 // it of this lock or a later one. The leader also counts that as a stale read (rule D12). If the message is lost, the
 // unlock rides for at most maxRide. REQUIRES: no mutex is held.
-func (r *Replica) hurry(granted hlc.Timestamp) {
-	awaited := &r.seq.ride.awaited
+func (q *sequencer) hurry(granted hlc.Timestamp) {
+	awaited := &q.ride.awaited
 	for {
 		old := awaited.Load()
 		if uint64(granted) <= old {
@@ -113,14 +114,14 @@ func (r *Replica) hurry(granted hlc.Timestamp) {
 			break
 		}
 	}
-	r.seq.schedule()
-	s := r.snapshot()
-	r.reportStaleRead(&s, granted)
+	q.schedule()
+	s := q.r.snapshot()
+	reportStaleRead(q.r, &s, granted)
 }
 
 // hurryAll is hurry for several locks.
-func (r *Replica) hurryAll(held []*locks.Lock) {
+func (q *sequencer) hurryAll(held []*locks.Lock) {
 	for _, l := range held {
-		r.hurry(l.Granted)
+		q.hurry(l.Granted)
 	}
 }
