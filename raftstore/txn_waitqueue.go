@@ -125,7 +125,7 @@ func (b *batch) holders(claim *locks.Claim) []*locks.Lock {
 	if len(claim.Writes) > 0 {
 		holders = append(holders, b.q.blocked.barrier...)
 	}
-	b.q.r.seq.hurryAll(holders)
+	b.q.hurryAll(holders)
 	return holders
 }
 
@@ -170,7 +170,7 @@ func (b *batch) mayScan(span keys.Span) error {
 	if len(holders) == 0 {
 		return nil
 	}
-	b.q.r.seq.hurryAll(holders)
+	b.q.hurryAll(holders)
 	if span = span.Clone(); span.End == nil {
 		span.End = holders[0].Span().End
 	}
