@@ -20,16 +20,6 @@ import (
 	"github.com/locuskv/locus/locustest"
 )
 
-func open(t *testing.T, c *locustest.Cluster, o client.Options) *client.DB {
-	if o.Addrs == nil {
-		o.Addrs = c.Addrs()
-	}
-	db, err := client.Open(simnet.Context(t), o)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = db.Close() })
-	return db
-}
-
 // Rule U31. The stream of one client has moved, and that of the other has not.
 func TestAMovedStreamEndsLikeAnyOther(t *testing.T) {
 	t.Parallel()

@@ -1,11 +1,15 @@
 package locustest_test
 
 import (
+	"context"
 	"io"
+	"net"
 	"regexp"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,6 +17,16 @@ import (
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 )
+
+func open(t *testing.T, c *locustest.Cluster, o client.Options) *client.DB {
+	if o.Addrs == nil {
+		o.Addrs = c.Addrs()
+	}
+	db, err := client.Open(simnet.Context(t), o)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
 
 // framedStreams returns the gauge locus_framed_streams of a node.
 func framedStreams(t *testing.T, n *locustest.Node) int {
@@ -66,5 +80,47 @@ func TestFramesAreCheckedAndCounted(t *testing.T) {
 		_, err := ks.Put(ctx, []byte("other"), nil)
 		require.ErrorIs(t, err, client.ErrPermission)
 		require.Equal(t, 1, framedStreams(t, c.Nodes[0]))
+	})
+}
+
+// lossyConn loses what is written to it once it is muted, as a firewall does that has forgotten the connection.
+type lossyConn struct {
+	net.Conn
+	muted atomic.Bool
+}
+
+func (c *lossyConn) Write(p []byte) (int, error) {
+	if c.muted.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+// Rule L31. The gRPC connection still works, so the client has no reason to look for another path.
+func TestAClientLeavesASilentSideConnection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t)
+		var newest atomic.Pointer[lossyConn]
+		dial := func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := c.Dial(ctx, addr)
+			if err != nil {
+				return nil, err
+			}
+			lossy := &lossyConn{Conn: conn}
+			newest.Store(lossy)
+			return lossy, nil
+		}
+		ks := open(t, c, client.Options{Dial: dial}).Keyspace(c.Keyspace(t).Name())
+		move(t, c.Nodes[0], ks)
+
+		newest.Load().muted.Store(true)
+		begin := time.Now()
+		put(t, ks, "after")
+		require.Greater(t, time.Since(begin), time.Second, "the muted connection was not in use")
+		require.Less(t, time.Since(begin), 4*time.Second)
+
+		time.Sleep(time.Minute)
+		require.Zero(t, framedStreams(t, c.Nodes[0]))
 	})
 }

@@ -19,6 +19,8 @@ import (
 type reader struct {
 	d     *Driver
 	due   atomic.Int64                // requests without a response; a node answers each exactly once
+	heard atomic.Bool                 // a response has arrived since link.quiet last looked
+	moved atomic.Bool                 // the link has a side connection
 	free  atomic.Pointer[frames.Conn] // the side connection, while nobody reads it
 	lent  atomic.Pointer[frames.Conn] // the side connection, while a caller reads it
 	alarm turn.Alarm
@@ -47,6 +49,12 @@ func (r *reader) summon() {
 	}
 }
 
+// count records the responses of a frame, and returns how many are still due.
+func (r *reader) count(m *locuspb.BatchResponse) int64 {
+	r.heard.Store(true)
+	return r.due.Add(-int64(len(m.Responses)))
+}
+
 // release gives up reading.
 func (r *reader) release(side *frames.Conn) {
 	r.free.Store(side)
@@ -56,6 +64,9 @@ func (r *reader) release(side *frames.Conn) {
 // receive is the link's goroutine for the gRPC stream, or that for the side connection. Only the latter rests.
 func (r *reader) receive(ctx context.Context, from frames.Source) error {
 	side, _ := from.(*frames.Conn)
+	if side != nil {
+		r.moved.Store(true)
+	}
 	for {
 		m := new(locuspb.BatchResponse)
 		err := from.Recv(m)
@@ -66,7 +77,7 @@ func (r *reader) receive(ctx context.Context, from frames.Source) error {
 			return err
 		}
 
-		due := r.due.Add(-int64(len(m.Responses)))
+		due := r.count(m)
 		if due > 0 || side == nil || !side.Direct() {
 			r.d.delivered(m)
 			continue
@@ -100,7 +111,7 @@ func (r *reader) readUntil(ready <-chan struct{}) {
 		if side.Recv(m) != nil {
 			break // the link's goroutine goes on, or gets the same error
 		}
-		r.due.Add(-int64(len(m.Responses)))
+		r.count(m)
 		if !r.d.forWaiters(m) {
 			r.lent.Store(nil)
 			r.summons <- m
