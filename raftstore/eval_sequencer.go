@@ -818,9 +818,9 @@ func (q *sequencer) giveUp(err error) {
 	}
 	for _, f := range pending {
 		for _, a := range slices.Concat(f.answers, f.readers) {
-			if f.entry != nil && a.cmd.req != nil && a.cmd.req.Session == nil {
+			if f.entry != nil && a.cmd.req != nil && a.cmd.req.Session == nil && a.cmd.req.GetUnlock() == nil {
 				// The command has no session. Its entry may still be committed, and a second run would not be
-				// recognized as a duplicate.
+				// recognized as a duplicate. A second unlock has no effect (rule T3).
 				a.cmd.fail(&api.AmbiguousError{Cause: err})
 				continue
 			}

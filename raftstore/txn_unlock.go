@@ -129,7 +129,8 @@ func (r *Replica) unlocksOf(bounds uint64, anchor []byte, commit hlc.Timestamp) 
 //
 // Also enforced in txn_lock.go (lock).
 //
-// Tests: TestT3AMessageNamesItsLock, TestT3AttemptsHaveIDsOfTheirOwn, TestSplitDividesALock.
+// Tests: TestT3AMessageNamesItsLock, TestT3AttemptsHaveIDsOfTheirOwn, TestT3AnUnlockInFlightIsRepeated,
+// TestSplitDividesALock.
 func (b *batch) unlock(m *locuspb.Unlock) *locuspb.Response {
 	if b.current.ridesUntil != 0 {
 		b.rode++

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/record/keyrecord"
@@ -86,4 +87,25 @@ func TestT9TheAnchorsOwnClockIsAdvanced(t *testing.T) {
 	p := b.at("a", b.transaction("a=5 p=15"))
 	b.must(p.err())
 	require.Greater(t, b.ok(participant, put("q", "1")).ts(), p.ts())
+}
+
+// Rule T3: an unlock whose entry is given up may be repeated at once. Its sender does not repeat an ambiguous request,
+// so the keys would stay locked until the message is due again.
+func TestT3AnUnlockInFlightIsRepeated(t *testing.T) {
+	b := newBank(t)
+	b.keep("Unlock")
+	b.must(b.at("a", b.transaction("a=5 p=15")).err())
+	unlock := b.kept[0].req
+
+	b.cut(2)
+	first := b.node(2).send(participant, unlock)
+	b.settle()
+	require.Len(t, b.node(2).replica(participant).seq.mu.inflight, 1)
+	b.elect(participant, 3)
+	b.heal()
+	b.tick(3)
+	require.IsType(t, &api.RetryError{}, first.err())
+
+	b.must(b.at("p", unlock).err())
+	b.want("p", "15")
 }
