@@ -148,8 +148,8 @@ type InternalError struct{ Reason string }
 
 func (e *InternalError) Error() string { return "locus: internal error: " + e.Reason }
 
-// AmbiguousError says that a command may or may not have taken effect. It wraps the cause, for example the context's
-// error.
+// AmbiguousError says that a command may or may not have taken effect, and may still do so later. It wraps the cause,
+// for example the context's error.
 type AmbiguousError struct{ Cause error }
 
 func (e *AmbiguousError) Error() string {
