@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 
