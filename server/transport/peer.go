@@ -147,9 +147,13 @@ func (p *peer) stream() error {
 	if err != nil {
 		return err
 	}
+	var side *frames.Dialer
+	if d, ok := p.t.o.Dialer.(SideDialer); ok {
+		side = d.Side(p.to)
+	}
 	return frames.Call{
 		Open:   func(ctx context.Context) (grpc.ClientStream, error) { return locuspb.NewNodeClient(conn).Raft(ctx) },
-		Dialer: p.t.o.Frames(p.to),
+		Dialer: side,
 		Sender: p.sender,
 		// The receiver answers only when it ends the stream. Waiting for that empty answer detects a broken stream even
 		// while nothing is being sent.

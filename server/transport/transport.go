@@ -35,6 +35,12 @@ type Dialer interface {
 	Connection(to ids.StoreID, bulk bool) (grpc.ClientConnInterface, error)
 }
 
+// SideDialer is an optional interface of a Dialer. Without it, Raft messages stay on gRPC.
+type SideDialer interface {
+	// Side returns the dialer of a Raft stream's side connection to a store, or nil.
+	Side(to ids.StoreID) *frames.Dialer
+}
+
 // Options of a Transport. Zero limits are the defaults above.
 type Options struct {
 	ClusterID string
@@ -42,9 +48,8 @@ type Options struct {
 	Dialer    Dialer
 	Clock     *hlc.Clock
 	Logger    *slog.Logger
-	// Frames returns the dialer of side connections to a store, or nil. Turns may send messages. Both are optional.
-	Frames func(to ids.StoreID) *frames.Dialer
-	Turns  *turn.Turns
+	// Turns may send messages. It is optional.
+	Turns *turn.Turns
 	// QueueBytes bounds what waits for one peer; FrameBytes bounds one frame.
 	QueueBytes, FrameBytes int64
 	// Snapshots is how many are sent at a time; SnapshotRate is bytes per second over all of them.
@@ -57,9 +62,6 @@ func (o Options) withDefaults() Options {
 	o.FrameBytes = cmp.Or(o.FrameBytes, DefaultFrameBytes)
 	o.SnapshotRate = cmp.Or(o.SnapshotRate, DefaultSnapshotRate)
 	o.Snapshots = cmp.Or(o.Snapshots, DefaultSnapshots)
-	if o.Frames == nil {
-		o.Frames = func(ids.StoreID) *frames.Dialer { return nil }
-	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -78,6 +78,14 @@ func (c turnWrites) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// withSides makes a Dialer a SideDialer.
+type withSides struct {
+	Dialer
+	side func(ids.StoreID) *frames.Dialer
+}
+
+func (d withSides) Side(to ids.StoreID) *frames.Dialer { return d.side(to) }
+
 // Only a socket of the operating system is written by a turn, so this test runs in real time.
 func TestAPeerThatStopsReadingDelaysNoHeartbeat(t *testing.T) {
 	if runtime.GOOS != "linux" {
@@ -91,7 +99,7 @@ func TestAPeerThatStopsReadingDelaysNoHeartbeat(t *testing.T) {
 		b.set(t, id, address)
 	}
 	var written [4]atomic.Int64 // by store
-	tr := newTransport(t, Options{Dialer: b, Turns: turns, Frames: func(to ids.StoreID) *frames.Dialer {
+	side := func(to ids.StoreID) *frames.Dialer {
 		return &frames.Dialer{
 			Address: addresses[to], Credentials: insecure.NewCredentials(),
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
@@ -99,7 +107,8 @@ func TestAPeerThatStopsReadingDelaysNoHeartbeat(t *testing.T) {
 			},
 			Wrap: func(c net.Conn) net.Conn { return turnWrites{c, &written[to]} },
 		}
-	}})
+	}
+	tr := newTransport(t, Options{Dialer: withSides{b, side}, Turns: turns})
 
 	// send has one turn send a message to store 2, and then a heartbeat to store 3. The turn has no spare, so it must
 	// end by itself.

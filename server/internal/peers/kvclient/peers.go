@@ -84,6 +84,9 @@ func (p *Peers) Frames(store ids.StoreID, class rpc.Class) *frames.Dialer {
 	return p.Pool.Frames(address, class)
 }
 
+// Side implements transport.SideDialer.
+func (p *Peers) Side(store ids.StoreID) *frames.Dialer { return p.Frames(store, rpc.Raft) }
+
 // Hangs reports whether a store is known to answer no ping (rule L32).
 func (p *Peers) Hangs(store ids.StoreID) bool {
 	address, err := p.Address(store)
