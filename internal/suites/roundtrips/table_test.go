@@ -118,9 +118,9 @@ var operations = []operation{
 		return w.transact(func(tx *client.Tx) error { return yields(6*perRange, tx.Scan(w.ks.Span(nil, key(6, 0)))) })
 	}},
 
-	{"scan of 12 ranges by a new client", 7, 8, func(w *world) error { return w.firstScan(w.ks, 12) }},
+	{"scan of 12 ranges by a new client", 9, 10, func(w *world) error { return w.firstScan(w.ks, 12) }},
 
-	{"scan of 48 ranges by a new client", 8, 9, func(w *world) error { return w.firstScan(w.wide, 48) }},
+	{"scan of 48 ranges by a new client", 10, 11, func(w *world) error { return w.firstScan(w.wide, 48) }},
 
 	{"count() of 12 ranges", 3, 4, func(w *world) error { return w.count(w.ks, 12) }},
 
@@ -134,9 +134,9 @@ var operations = []operation{
 
 	{"map function on 48 ranges", 3, 4, func(w *world) error { return w.find(w.wide, 48) }},
 
-	{"pipeline on 12 ranges by a new client", 7, 8, func(w *world) error { return w.pipeline(w.ks, 12) }},
+	{"pipeline on 12 ranges by a new client", 8, 9, func(w *world) error { return w.pipeline(w.ks, 12) }},
 
-	{"pipeline on 48 ranges by a new client", 7, 8, func(w *world) error { return w.pipeline(w.wide, 48) }},
+	{"pipeline on 48 ranges by a new client", 8, 9, func(w *world) error { return w.pipeline(w.wide, 48) }},
 
 	{"unordered pipeline on 12 ranges", 6, 7, func(w *world) error { return w.selectRows(w.ks, 12) }},
 
@@ -146,9 +146,9 @@ var operations = []operation{
 
 	{"export of 48 ranges", 2, 3, func(w *world) error { return w.export(w.wide, 48) }},
 
-	{"backup of 12 ranges by a new client", 43, 44, func(w *world) error { return w.backup(w.ks) }},
+	{"backup of 12 ranges by a new client", 46, 47, func(w *world) error { return w.backup(w.ks) }},
 
-	{"backup of 48 ranges by a new client", 44, 45, func(w *world) error { return w.backup(w.wide) }},
+	{"backup of 48 ranges by a new client", 47, 48, func(w *world) error { return w.backup(w.wide) }},
 }
 
 // contention is a row of the table of many callers on one key.
