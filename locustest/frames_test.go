@@ -86,7 +86,8 @@ func TestFramesAreCheckedAndCounted(t *testing.T) {
 // lossyConn loses what is written to it once it is muted, as a firewall does that has forgotten the connection.
 type lossyConn struct {
 	net.Conn
-	muted atomic.Bool
+	muted  atomic.Bool
+	closed atomic.Bool
 }
 
 func (c *lossyConn) Write(p []byte) (int, error) {
@@ -96,31 +97,48 @@ func (c *lossyConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Rule L31. The gRPC connection still works, so the client has no reason to look for another path.
+func (c *lossyConn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
+}
+
+// Rule L31. The gRPC connection still works, so the client has no reason to look for another path. The other nodes can
+// only redirect it to the one that it takes for silent.
 func TestAClientLeavesASilentSideConnection(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := locustest.New(t)
-		var newest atomic.Pointer[lossyConn]
-		dial := func(ctx context.Context, addr string) (net.Conn, error) {
-			conn, err := c.Dial(ctx, addr)
-			if err != nil {
-				return nil, err
-			}
-			lossy := &lossyConn{Conn: conn}
-			newest.Store(lossy)
-			return lossy, nil
+	for _, attempt := range []time.Duration{3 * time.Second, 500 * time.Millisecond} {
+		t.Run(attempt.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { leaveSilentSideConnection(t, attempt) })
+		})
+	}
+}
+
+func leaveSilentSideConnection(t *testing.T, attempt time.Duration) {
+	c := locustest.New(t, locustest.Nodes(3))
+	name := c.Keyspace(t).Name()
+	require.NoError(t, c.WaitHealthy(t.Context()))
+	var newest atomic.Pointer[lossyConn]
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := c.Dial(ctx, addr)
+		if err != nil {
+			return nil, err
 		}
-		ks := open(t, c, client.Options{Dial: dial}).Keyspace(c.Keyspace(t).Name())
-		move(t, c.Nodes[0], ks)
+		lossy := &lossyConn{Conn: conn}
+		newest.Store(lossy)
+		return lossy, nil
+	}
+	ks := open(t, c, client.Options{Dial: dial, Retry: client.RetryOptions{Attempt: attempt}}).Keyspace(name)
+	for range 40 {
+		put(t, ks, "before")
+	}
 
-		newest.Load().muted.Store(true)
-		begin := time.Now()
-		put(t, ks, "after")
-		require.Greater(t, time.Since(begin), time.Second, "the muted connection was not in use")
-		require.Less(t, time.Since(begin), 4*time.Second)
+	side := newest.Load()
+	side.muted.Store(true)
+	begin := time.Now()
+	put(t, ks, "after")
+	require.Greater(t, time.Since(begin), attempt/2, "the muted connection was not in use")
+	require.Less(t, time.Since(begin), attempt+time.Second)
 
-		time.Sleep(time.Minute)
-		require.Zero(t, framedStreams(t, c.Nodes[0]))
-	})
+	time.Sleep(time.Minute)
+	require.True(t, side.closed.Load())
 }

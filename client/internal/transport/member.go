@@ -169,14 +169,15 @@ func (m *member) maintain(ctx context.Context, p *path) {
 // gateway of a run sends nothing, the client asks another node about it, and continues elsewhere if the cluster misses
 // the gateway's heartbeats (gatewayFailed in package client).
 //
-// A side connection can fall silent while the gRPC connection works. If it has owed responses for 1.5 s and has
-// delivered none, new requests take a new stream (link.quiet).
+// A side connection can fall silent while the gRPC connection works. If it has owed responses for half the time limit
+// of an attempt and has delivered none, new requests take a new stream (link.quiet). The core sends no requests to a
+// store that it takes for silent, so it sends a second ping at that moment.
 //
 // Without it: after a cut between a client and a leaseholder, the client waits 15 s for gRPC's pings. A node that is
 // cut off from the other nodes fails its share of all queries.
 //
-// Tests: in internal/suites/serving, TestAClientLeavesASilentConnection, TestQueriesLeaveAnIsolatedGateway; in
-// locustest, TestAClientLeavesASilentSideConnection.
+// Tests: in internal/suites/serving, TestAClientLeavesASilentConnection, TestABusyClientLeavesASilentConnection,
+// TestQueriesLeaveAnIsolatedGateway; in locustest, TestAClientLeavesASilentSideConnection.
 
 // doubt reports that the member at an address does not answer. It does not wait.
 func (c *Conns) doubt(addr string) {

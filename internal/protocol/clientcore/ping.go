@@ -25,6 +25,10 @@ func (c *Core) pingAfter() time.Duration { return c.o.AttemptTimeout / 3 }
 // even if it could serve, so this is not shorter than the time that a busy machine may take.
 func (c *Core) silentAfter() time.Duration { return c.o.AttemptTimeout - c.pingAfter() }
 
+// QuietAfter is how long a driver may keep sending on a connection that answers nothing (rule L31). The first ping to
+// a store comes earlier, and so tests the connection in use. The second ping and repeated requests come later.
+func (c *Core) QuietAfter() time.Duration { return c.o.AttemptTimeout / 2 }
+
 // pingLife is the least time that a ping is waited for before another is sent. It may have been lost.
 const pingLife = 10 * time.Second
 
@@ -69,7 +73,11 @@ func (c *Core) waited(o *op) {
 			c.timers.set(o, min(o.deadline, at))
 			return
 		}
-		c.timers.set(o, o.deadline)
+		if s.downUntil == never {
+			c.timers.set(o, o.deadline)
+		} else {
+			c.finish(o, Done{}) // only its connection may be silent, and the driver can send the next ping on another
+		}
 		c.fellSilent(s)
 		return
 	case end <= c.now:

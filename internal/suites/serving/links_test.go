@@ -4,6 +4,7 @@ package serving
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -197,6 +198,27 @@ func TestAClientLeavesASilentConnection(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "1", string(item.Value))
 		}
+	})
+}
+
+// Rule L31. The second request makes the client abandon a side connection, on which its ping still waits.
+func TestABusyClientLeavesASilentConnection(t *testing.T) {
+	t.Parallel()
+	onBothWires(t, func(t *testing.T, prepare func(*locustest.Cluster, ...int)) {
+		c := locustest.New(t, locustest.Nodes(3))
+		ks := rangePerNode(t, c, 3)
+		prepare(c, 1)
+		put := func() error {
+			_, err := ks.Put(t.Context(), nodeKey(1), []byte("1"))
+			return err
+		}
+
+		link := c.ClientLink(c.Nodes[1])
+		link.Cut()
+		defer link.Heal()
+		second := make(chan error, 1)
+		time.AfterFunc(2*time.Second, func() { second <- put() })
+		within(t, 5*time.Second, func() error { return errors.Join(put(), <-second) })
 	})
 }
 
