@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
@@ -455,6 +456,54 @@ func TestTransferRange(t *testing.T) {
 		b.beat(2, 10+i, leads(2, 6)...)
 	}
 	wantError[*api.UnavailableError](t, result)
+}
+
+// A user asks for the store that has the lease, on which balancing has begun to move it away, or would do so next.
+func TestTransferRangeToItsLeaseholder(t *testing.T) {
+	system := report(1, systemSpan, 3, 1, 5, 1, 2)
+	led := map[uint64]func(term uint64) *locuspb.RangeReport{
+		2: func(term uint64) *locuspb.RangeReport { return report(2, defaultSpan, 3, 1, term, 1, 2) },
+		3: func(term uint64) *locuspb.RangeReport { return report(3, tailSpan, 3, 1, term, 1, 2) },
+	}
+	unbalanced := func(t *testing.T) *bench {
+		b := started(t, newTable())
+		_, err := b.join("n2", "a2")
+		require.NoError(t, err)
+		b.beat(1, 1, system, led[2](5), led[3](5))
+		return b
+	}
+	balance := func(b *bench) []*locuspb.Operator {
+		b.now += 200 * time.Millisecond
+		b.beat(2, 1)
+		b.now += 200 * time.Millisecond
+		return b.beat(1, 2, system, led[2](5), led[3](5)).Operators
+	}
+
+	t.Run("during a transfer", func(t *testing.T) {
+		b := unbalanced(t)
+		operators := balance(b)
+		require.Len(t, operators, 1)
+		id := operators[0].RangeId
+		var results []error
+		b.TransferRange(&locuspb.TransferRangeRequest{RangeId: id, ToStore: 1}, func(err error) { results = append(results, err) })
+		b.now += 200 * time.Millisecond
+		back := b.beat(2, 2, led[id](6)).Operators
+		require.Empty(t, results, "store 2 has the lease")
+		require.Len(t, back, 1)
+		require.EqualValues(t, 1, back[0].GetTransfer().GetStoreId())
+		b.beat(1, 3, led[id](7))
+		require.Equal(t, []error{nil}, results)
+	})
+
+	t.Run("before a transfer", func(t *testing.T) {
+		b := unbalanced(t)
+		var results []error
+		for id := range led {
+			b.TransferRange(&locuspb.TransferRangeRequest{RangeId: id, ToStore: 1}, func(err error) { results = append(results, err) })
+		}
+		require.Equal(t, []error{nil, nil}, results)
+		require.Empty(t, balance(b))
+	})
 }
 
 // TestBalanceWaitsForAllNodes checks that a new driver balances as soon as every node has reported.

@@ -56,7 +56,7 @@ func (d *core) finishOperators(now time.Duration) {
 		var err error
 		switch {
 		case target != 0 && r.leader == target && r.leader != f.leader:
-			d.startLeaseCooldown(now, r, f)
+			d.startLeaseCooldown(now, r, f.done != nil)
 		case conf || bounds:
 			err = d.outcome(r, f)
 		case r.leader != 0 && r.leader != f.leader:
@@ -189,9 +189,9 @@ func (d *core) outcome(r *rangeState, f *inflight) error {
 }
 
 // startLeaseCooldown keeps balancing from moving a lease that was just transferred.
-func (d *core) startLeaseCooldown(now time.Duration, r *rangeState, f *inflight) {
+func (d *core) startLeaseCooldown(now time.Duration, r *rangeState, byUser bool) {
 	r.leaseCooldownUntil = now + d.o.LeaseCooldown
-	if f.done != nil { // a user requested it
+	if byUser {
 		r.leaseCooldownUntil = now + 6*d.o.LeaseCooldown
 	}
 }

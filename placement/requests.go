@@ -133,13 +133,13 @@ func (d *core) requestTransfer(req *locuspb.TransferRangeRequest, done func(erro
 	if err == nil {
 		err = d.mayTransfer(r, req)
 	}
-	if err != nil || r.leader == to {
+	if err != nil || d.keepLease(d.o.Now(), r, to) {
 		d.effect(func() { done(err) })
 		return
 	}
 	w := &pendingOperator{rangeID: r.id, done: done}
 	w.try = func(now time.Duration, r *rangeState) (bool, error) {
-		if r.leader == to {
+		if d.keepLease(now, r, to) {
 			d.effect(func() { done(nil) })
 			return true, nil
 		}
@@ -153,6 +153,18 @@ func (d *core) requestTransfer(req *locuspb.TransferRangeRequest, done func(erro
 		return true, nil
 	}
 	d.addPending(w)
+}
+
+// keepLease fulfills a request for a transfer to the store that has the lease: balancing leaves the lease there, as after
+// a transfer. It returns false if another store has the lease, or may already have got it from the operator under way.
+func (d *core) keepLease(now time.Duration, r *rangeState, on ids.StoreID) bool {
+	moving := r.op != nil && r.op.op.GetTransfer() != nil
+	if r.leader != on || moving {
+		return false
+	}
+	d.startLeaseCooldown(now, r, true)
+	d.cl.touch(r)
+	return true
 }
 
 // mayTransfer returns the reason why a transfer is impossible, or nil.

@@ -186,12 +186,14 @@ func TestAClientLeavesASilentConnection(t *testing.T) {
 		for i, n := range c.Nodes {
 			prepare(c, i)
 			link := c.ClientLink(n)
+			began := time.Now()
 			link.Delay(10 * time.Millisecond)
 			time.AfterFunc(19*time.Millisecond, link.Cut)
 			within(t, 5*time.Second, func() error {
 				_, err := c.DB.Transact(ctx, func(tx *client.Tx) error { tx.Add(ks.Key(nodeKey(i)), 1); return nil })
 				return err
 			})
+			require.Greater(t, time.Since(began), time.Second, "the transaction did not use the link")
 			link.Heal()
 			time.Sleep(3 * time.Second)
 			item, err := ks.Get(ctx, nodeKey(i))
