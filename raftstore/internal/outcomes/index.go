@@ -57,8 +57,8 @@ type Reader func(kind keyrecord.Kind, key, id []byte) (*keyrecord.Record, error)
 // bundle, so a retry runs again, and the next bundle overwrites it. Or the index counts a bundle whose proposal was
 // dropped, and the next leaseholder stops reading at the gap.
 //
-// Also enforced in raftstore/eval_outcomes.go (findOutcome), eval_sequencer.go (begin, giveUp) and eval_keyrecords.go
-// (dropRecord).
+// Also enforced in raftstore/eval_outcomes.go (findOutcome), eval_sequencer.go (begin), eval_leadership.go (giveUp) and
+// eval_keyrecords.go (dropRecord).
 //
 // Tests: TestB10…, here and in raftstore; the simulation (crowds.go).
 type Index struct {
