@@ -88,6 +88,17 @@ type lossyConn struct {
 	net.Conn
 	muted  atomic.Bool
 	closed atomic.Bool
+	// lastDelay, if set, mutes the connection when the next data arrives, and delays that data by so many nanoseconds.
+	lastDelay atomic.Int64
+}
+
+func (c *lossyConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if delay := c.lastDelay.Swap(0); delay > 0 {
+		c.muted.Store(true)
+		time.Sleep(time.Duration(delay))
+	}
+	return n, err
 }
 
 func (c *lossyConn) Write(p []byte) (int, error) {
@@ -102,18 +113,8 @@ func (c *lossyConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Rule L31. The gRPC connection still works, so the client has no reason to look for another path. The other nodes can
-// only redirect it to the one that it takes for silent.
-func TestAClientLeavesASilentSideConnection(t *testing.T) {
-	t.Parallel()
-	for _, attempt := range []time.Duration{3 * time.Second, 500 * time.Millisecond} {
-		t.Run(attempt.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { leaveSilentSideConnection(t, attempt) })
-		})
-	}
-}
-
-func leaveSilentSideConnection(t *testing.T, attempt time.Duration) {
+// lossyClient returns a client of three nodes whose stream has moved, and the side connection.
+func lossyClient(t *testing.T, retry client.RetryOptions) (*client.Keyspace, *lossyConn) {
 	c := locustest.New(t, locustest.Nodes(3))
 	name := c.Keyspace(t).Name()
 	require.NoError(t, c.WaitHealthy(t.Context()))
@@ -127,18 +128,51 @@ func leaveSilentSideConnection(t *testing.T, attempt time.Duration) {
 		newest.Store(lossy)
 		return lossy, nil
 	}
-	ks := open(t, c, client.Options{Dial: dial, Retry: client.RetryOptions{Attempt: attempt}}).Keyspace(name)
+	ks := open(t, c, client.Options{Dial: dial, Retry: retry}).Keyspace(name)
 	for range 40 {
 		put(t, ks, "before")
 	}
+	return ks, newest.Load()
+}
 
-	side := newest.Load()
-	side.muted.Store(true)
+// putWithOneRetry checks that a put waits for about one attempt.
+func putWithOneRetry(t *testing.T, ks *client.Keyspace, attempt time.Duration) {
+	t.Helper()
 	begin := time.Now()
 	put(t, ks, "after")
 	require.Greater(t, time.Since(begin), attempt/2, "the muted connection was not in use")
 	require.Less(t, time.Since(begin), attempt+time.Second)
+}
 
-	time.Sleep(time.Minute)
-	require.True(t, side.closed.Load())
+// Rule L31. The gRPC connection still works, so the client has no reason to look for another path. The other nodes can
+// only redirect it to the one that it takes for silent.
+func TestAClientLeavesASilentSideConnection(t *testing.T) {
+	t.Parallel()
+	for _, attempt := range []time.Duration{3 * time.Second, 500 * time.Millisecond} {
+		t.Run(attempt.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ks, side := lossyClient(t, client.RetryOptions{Attempt: attempt})
+				side.muted.Store(true)
+				putWithOneRetry(t, ks, attempt)
+
+				time.Sleep(time.Minute)
+				require.True(t, side.closed.Load())
+			})
+		})
+	}
+
+	t.Run("after a late response", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			ks, side := lossyClient(t, client.RetryOptions{})
+			side.lastDelay.Store(int64(1300 * time.Millisecond))
+			late := make(chan error, 1)
+			go func() {
+				_, err := ks.Put(t.Context(), []byte("late"), nil)
+				late <- err
+			}()
+			time.Sleep(100 * time.Millisecond)
+			putWithOneRetry(t, ks, 3*time.Second)
+			require.NoError(t, <-late)
+		})
+	})
 }

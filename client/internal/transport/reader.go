@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/turn"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 	"github.com/locuskv/locus/internal/protocol/frames"
 )
 
@@ -19,7 +20,6 @@ import (
 type reader struct {
 	d     *Driver
 	due   atomic.Int64                // requests without a response; a node answers each exactly once
-	heard atomic.Bool                 // a response has arrived since link.quiet last looked
 	moved atomic.Bool                 // the link has a side connection
 	free  atomic.Pointer[frames.Conn] // the side connection, while nobody reads it
 	lent  atomic.Pointer[frames.Conn] // the side connection, while a caller reads it
@@ -27,6 +27,8 @@ type reader struct {
 	// summons makes the link's goroutine the reader again, and may bring it a frame to deliver. Only the holder of the
 	// connection sends, so there is always room.
 	summons chan *locuspb.BatchResponse
+	// quietSince is the last time that the link delivered a response, or was found to owe none. The driver's lock guards it.
+	quietSince clientcore.Instant
 }
 
 func (r *reader) init(d *Driver) {
@@ -51,8 +53,15 @@ func (r *reader) summon() {
 
 // count records the responses of a frame, and returns how many are still due.
 func (r *reader) count(m *locuspb.BatchResponse) int64 {
-	r.heard.Store(true)
 	return r.due.Add(-int64(len(m.Responses)))
+}
+
+// deliver passes a frame to the core.
+func (r *reader) deliver(m *locuspb.BatchResponse) {
+	r.d.event(func(core *clientcore.Core, now clientcore.Instant) {
+		r.quietSince = now
+		core.Deliver(now, m)
+	})
 }
 
 // release gives up reading.
@@ -79,15 +88,15 @@ func (r *reader) receive(ctx context.Context, from frames.Source) error {
 
 		due := r.count(m)
 		if due > 0 || side == nil || !side.Direct() {
-			r.d.delivered(m)
+			r.deliver(m)
 			continue
 		}
 		r.release(side) // before the caller wakes and sends its next request
-		r.d.delivered(m)
+		r.deliver(m)
 		select {
 		case left := <-r.summons:
 			if left != nil {
-				r.d.delivered(left)
+				r.deliver(left)
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -117,7 +126,7 @@ func (r *reader) readUntil(ready <-chan struct{}) {
 			r.summons <- m
 			return
 		}
-		r.d.delivered(m)
+		r.deliver(m)
 	}
 	r.lent.Store(nil)
 	r.release(side)

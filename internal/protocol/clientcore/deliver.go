@@ -194,7 +194,7 @@ func (c *Core) handleResponse(m *locuspb.Response) {
 	if o == nil || o.attempt == 0 {
 		return
 	}
-	if attempt == o.attempt {
+	if attempt == o.attempt || o.kind == kindPing { // all attempts of a ping go to one store
 		c.heard(o.store)
 	}
 	if o.kind == kindRelease || o.kind == kindPing {

@@ -25,8 +25,8 @@ func (c *Core) pingAfter() time.Duration { return c.o.AttemptTimeout / 3 }
 // even if it could serve, so this is not shorter than the time that a busy machine may take.
 func (c *Core) silentAfter() time.Duration { return c.o.AttemptTimeout - c.pingAfter() }
 
-// QuietAfter is how long a driver may keep sending on a connection that answers nothing (rule L31). The first ping to
-// a store comes earlier, and so tests the connection in use. The second ping and repeated requests come later.
+// QuietAfter is how long a driver may keep sending on a connection that answers nothing (rule L31). A ping comes
+// earlier, and so tests the connection in use. Its repetition and those of other requests come later.
 func (c *Core) QuietAfter() time.Duration { return c.o.AttemptTimeout / 2 }
 
 // pingLife is the least time that a ping is waited for before another is sent. It may have been lost.
@@ -73,12 +73,10 @@ func (c *Core) waited(o *op) {
 			c.timers.set(o, min(o.deadline, at))
 			return
 		}
-		if s.downUntil == never {
-			c.timers.set(o, o.deadline)
-		} else {
-			c.finish(o, Done{}) // only its connection may be silent, and the driver can send the next ping on another
-		}
 		c.fellSilent(s)
+		c.leaveStore(o)
+		c.send(o, s) // perhaps only its connection is silent, and the driver takes another (rule L31)
+		c.timers.set(o, o.deadline)
 		return
 	case end <= c.now:
 		c.attemptTimedOut(o)

@@ -185,6 +185,31 @@ func TestAnIdleClientSendsNoPings(t *testing.T) {
 	require.Less(t, last, 30*time.Second)
 }
 
+// Rule L31. A ping is repeated when its store falls silent, and the answer to either copy ends the silence.
+func TestAnUnansweredPingIsRepeatedOnce(t *testing.T) {
+	for answered := range 2 {
+		b := newBench(t)
+		b.put(2 * time.Second)
+		var pings []*locuspb.Request
+		for range 800 {
+			b.pass(10 * time.Millisecond)
+			b.take()
+			for _, s := range b.sends {
+				if isPing(s) {
+					pings = append(pings, s.Request)
+				}
+			}
+			b.sends = nil
+		}
+		require.Len(t, pings, 2)
+		require.Len(t, b.core.silent, 1)
+
+		b.answer(pings[answered], api.ErrPermission)
+		require.Empty(t, b.core.silent)
+		require.Zero(t, b.core.store(1).outstanding)
+	}
+}
+
 // TestAStoreThatAnswersOthersIsNotSilent: the answer to a ping is late or lost, and the store answers another request.
 func TestAStoreThatAnswersOthersIsNotSilent(t *testing.T) {
 	b := newBench(t)
