@@ -113,9 +113,8 @@ func (c *lossyConn) Close() error {
 	return c.Conn.Close()
 }
 
-// lossyClient returns a client of three nodes whose stream has moved, and the side connection.
-func lossyClient(t *testing.T, retry client.RetryOptions) (*client.Keyspace, *lossyConn) {
-	c := locustest.New(t, locustest.Nodes(3))
+// lossyClient returns a client whose stream has moved, and the side connection.
+func lossyClient(t *testing.T, c *locustest.Cluster, retry client.RetryOptions) (*client.Keyspace, *lossyConn) {
 	name := c.Keyspace(t).Name()
 	require.NoError(t, c.WaitHealthy(t.Context()))
 	var newest atomic.Pointer[lossyConn]
@@ -151,7 +150,7 @@ func TestAClientLeavesASilentSideConnection(t *testing.T) {
 	for _, attempt := range []time.Duration{3 * time.Second, 500 * time.Millisecond} {
 		t.Run(attempt.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ks, side := lossyClient(t, client.RetryOptions{Attempt: attempt})
+				ks, side := lossyClient(t, locustest.New(t, locustest.Nodes(3)), client.RetryOptions{Attempt: attempt})
 				side.muted.Store(true)
 				putWithOneRetry(t, ks, attempt)
 
@@ -161,9 +160,22 @@ func TestAClientLeavesASilentSideConnection(t *testing.T) {
 		})
 	}
 
+	t.Run("one node", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := locustest.New(t)
+			ks, side := lossyClient(t, c, client.RetryOptions{})
+			require.Equal(t, 1, framedStreams(t, c.Nodes[0]))
+			side.muted.Store(true)
+			putWithOneRetry(t, ks, 3*time.Second)
+
+			time.Sleep(time.Minute)
+			require.Zero(t, framedStreams(t, c.Nodes[0]))
+		})
+	})
+
 	t.Run("after a late response", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			ks, side := lossyClient(t, client.RetryOptions{})
+			ks, side := lossyClient(t, locustest.New(t, locustest.Nodes(3)), client.RetryOptions{})
 			side.lastDelay.Store(int64(1300 * time.Millisecond))
 			late := make(chan error, 1)
 			go func() {

@@ -458,7 +458,7 @@ func TestTransferRange(t *testing.T) {
 	wantError[*api.UnavailableError](t, result)
 }
 
-// A user asks for the store that has the lease, on which balancing has begun to move it away, or would do so next.
+// A user transfers a lease to the store that has it, while balancing is moving the lease away or is about to.
 func TestTransferRangeToItsLeaseholder(t *testing.T) {
 	system := report(1, systemSpan, 3, 1, 5, 1, 2)
 	led := map[uint64]func(term uint64) *locuspb.RangeReport{

@@ -170,8 +170,8 @@ func (m *member) maintain(ctx context.Context, p *path) {
 // the gateway's heartbeats (gatewayFailed in package client).
 //
 // A side connection can fall silent while the gRPC connection works. If it has owed responses for half the time limit
-// of an attempt and has delivered none, new requests take a new stream (link.quiet). The core sends no requests to a
-// store that it takes for silent, so it repeats its ping at that moment.
+// of an attempt and has delivered none, new requests take a new stream (link.quiet). The core avoids a store that
+// it takes for silent, so no new request might come. It therefore repeats its ping when the store falls silent.
 //
 // Without it: after a cut between a client and a leaseholder, the client waits 15 s for gRPC's pings. A node that is
 // cut off from the other nodes fails its share of all queries.

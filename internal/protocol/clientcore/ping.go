@@ -25,8 +25,9 @@ func (c *Core) pingAfter() time.Duration { return c.o.AttemptTimeout / 3 }
 // even if it could serve, so this is not shorter than the time that a busy machine may take.
 func (c *Core) silentAfter() time.Duration { return c.o.AttemptTimeout - c.pingAfter() }
 
-// QuietAfter is how long a driver may keep sending on a connection that answers nothing (rule L31). A ping comes
-// earlier, and so tests the connection in use. Its repetition and those of other requests come later.
+// QuietAfter is how long a driver may keep sending on a connection that answers nothing (rule L31). It is longer than
+// pingAfter, so a ping tests the connection in use. It is shorter than an attempt, so a repeated ping or request takes a
+// new connection.
 func (c *Core) QuietAfter() time.Duration { return c.o.AttemptTimeout / 2 }
 
 // pingLife is the least time that a ping is waited for before another is sent. It may have been lost.
