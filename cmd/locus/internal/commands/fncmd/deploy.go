@@ -1,0 +1,126 @@
+package fncmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/admin/appclient"
+	"github.com/locuskv/locus/udf/wasm"
+)
+
+// DeployCommand returns "locus deploy".
+func DeployCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "deploy [DIR|FILE]",
+		Short: "Build an app, and bring the cluster up to date with its code",
+		Args:  oneProject,
+		Long: `Build a project as "locus fn build" does, or read a .wasm file. Then create what the code declares, and activate its
+functions. If a deploy stops early, run it again. To roll back, deploy the earlier code.`,
+		Example: "  locus deploy\n  locus deploy tickets.wasm --app tickets-staging --dry-run",
+	}
+
+	var o appclient.Options
+	name := appFlag(c)
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the plan; change nothing")
+	c.Flags().BoolVar(&o.Prune, "prune", false, "remove what the code does not declare, with its data")
+
+	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		return func(ctx context.Context, db *client.DB) error {
+			file, code, err := moduleOf(ctx, env, args)
+			if err != nil {
+				return err
+			}
+			app := appName(*name, file)
+			m := appclient.Module{Code: code}
+			if m.Definition, err = wasm.Definition(ctx, code); err != nil {
+				return err
+			}
+
+			// Pruning deletes data, so an interactive user first sees the plan and confirms it.
+			if o.Prune && !o.DryRun && env.Confirm != nil {
+				err := deploy(ctx, toStderr(env), db, app, m, appclient.Options{DryRun: true, Prune: true})
+				if err != nil {
+					return err
+				}
+				if !env.Confirm(ctx) {
+					return errors.New("canceled; nothing was changed")
+				}
+			}
+			return deploy(ctx, env, db, app, m, o)
+		}, nil
+	})
+	return c
+}
+
+func appFlag(c *cobra.Command) *string {
+	return c.Flags().String("app", "",
+		"the name of the app; default: that of the project's directory, or of the .wasm file")
+}
+
+func appName(flag, file string) string {
+	return cmp.Or(flag, strings.TrimSuffix(filepath.Base(file), ".wasm"))
+}
+
+// toStderr returns a copy of env that prints its results on the error stream.
+func toStderr(env *cli.Env) *cli.Env {
+	changed := *env
+	changed.Out = env.Err
+	return &changed
+}
+
+// moduleOf reads the .wasm file that the arguments name, or else builds their project.
+func moduleOf(ctx context.Context, env *cli.Env, args []string) (file string, code []byte, err error) {
+	if len(args) == 1 && filepath.Ext(args[0]) == ".wasm" {
+		code, err = os.ReadFile(args[0])
+		return args[0], code, err
+	}
+	p, err := openProject(env, args)
+	if err != nil {
+		return "", nil, err
+	}
+	code, err = build(ctx, env, p)
+	return p.Output, code, err
+}
+
+func deploy(
+	ctx context.Context, env *cli.Env, db *client.DB, app string, m appclient.Module, o appclient.Options,
+) error {
+	if !env.JSON() {
+		o.OnStep = func(step string) { fmt.Fprintln(env.Out, step) }
+	}
+
+	// In each case, reportPlan prints the warnings and then returns err if there is one.
+	plan, err := appclient.Deploy(ctx, db, app, m, o)
+	switch {
+	case len(plan.Steps) == 0:
+		return reportPlan(env, plan, err, app+" is up to date")
+	case o.DryRun:
+		return reportPlan(env, plan, err, append(plan.Steps, "dry run: "+app+" was not changed")...)
+	}
+	return reportPlan(env, plan, err, "deployed "+app)
+}
+
+// reportPlan prints the warnings of a plan and, unless it has failed, the lines of its result.
+func reportPlan(env *cli.Env, plan appclient.Plan, err error, lines ...string) error {
+	for _, warning := range plan.Warnings {
+		fmt.Fprintln(env.Err, "warning:", warning)
+	}
+	if err != nil {
+		return err
+	}
+
+	if len(plan.Unused) > 0 {
+		lines = append(lines,
+			`not in the code, and kept until "locus deploy --prune": `+strings.Join(plan.Unused, ", "))
+	}
+	return env.PrintResult(plan, "%s\n", strings.Join(lines, "\n"))
+}
