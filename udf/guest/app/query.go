@@ -1,0 +1,82 @@
+package app
+
+import (
+	"cmp"
+	"errors"
+	"iter"
+	"math"
+	"reflect"
+
+	"github.com/locuskv/locus/txn"
+)
+
+// Query selects records in the order of the primary key or an index. The bounds apply to the field after those in
+// Equal. A bound that is a nil pointer is an error, because it would select all records.
+type Query struct {
+	Index                        string
+	Equal                        []any
+	From, After, Through, Before any
+	Reverse                      bool
+	Limit, Offset                int
+	Cursor                       string // the Next of the previous page
+}
+
+// query runs an operation on the records that q selects.
+func query[R any](op, table string, q Query) (result R, _ error) {
+	for _, bound := range []any{q.From, q.After, q.Through, q.Before} {
+		if bound != nil && !reflect.Indirect(reflect.ValueOf(bound)).IsValid() {
+			return result, errors.New("a bound of the query is a nil pointer; to leave a bound out, do not set it")
+		}
+	}
+	return do[R](operation{
+		"op": op, "table": table, "index": q.Index, "equal": q.Equal,
+		"from": q.From, "after": q.After, "through": q.Through, "before": q.Before,
+		"reverse": q.Reverse, "limit": q.Limit, "offset": q.Offset, "cursor": q.Cursor,
+	})
+}
+
+// Page is a part of the records that a query selects.
+type Page[T any] struct {
+	Records []T    `json:"records"`
+	Next    string `json:"next,omitempty"` // is set if more records may follow
+}
+
+// List returns one page, by default of up to 100 records. Scan yields the records of all pages.
+func (t Table[T]) List(tx txn.Reader, q Query) (Page[T], error) {
+	return query[Page[T]]("table.list", t.name, q)
+}
+
+// Scan yields the records that a query selects, up to its Limit if that is not 0. An error ends the sequence.
+func (t Table[T]) Scan(tx txn.Reader, q Query) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		next := q // a copy, so that the sequence can be used again
+		left := cmp.Or(q.Limit, math.MaxInt)
+		for left != 0 {
+			next.Limit = min(left, scanPage)
+			page, err := t.List(tx, next)
+			if err != nil {
+				yield(*new(T), err)
+				return
+			}
+
+			for _, record := range page.Records {
+				if !yield(record, nil) {
+					return
+				}
+			}
+			if page.Next == "" {
+				return
+			}
+			next.Cursor = page.Next
+			left -= len(page.Records)
+		}
+	}
+}
+
+// scanPage is the number of records that Scan reads at once.
+const scanPage = 100
+
+// Count returns the number of records that a query selects.
+func (t Table[T]) Count(tx txn.Reader, q Query) (int, error) {
+	return query[int]("table.count", t.name, q)
+}

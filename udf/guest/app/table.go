@@ -1,0 +1,116 @@
+package app
+
+import (
+	"encoding/json"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/internal/text/rawjson"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/internal/coder"
+)
+
+// Definition defines a table. A field is a JSON name with a type, such as "id:integer", "buyer:string?" or
+// "tags[]:string".
+type Definition struct {
+	Key       []string `json:"key"`
+	Partition string   `json:"partition"` // the name of the key's first field; if empty, the table stays in one range
+	Indexes   []Index  `json:"indexes"`
+	Required  []string `json:"required"` // the names of the fields that a write must not leave missing or null
+	TTL       string   `json:"ttl"`      // the default time to live, such as "30d", or "per-record"
+}
+
+// Index defines a secondary index.
+type Index struct {
+	Name   string   `json:"name"`
+	Fields []string `json:"fields"`
+	Unique bool     `json:"unique"`
+	Sparse bool     `json:"sparse"` // leaves out the records in which one of the fields is missing
+}
+
+// Table is a table with records of type T. Its writes also update its indexes, and return a *Refusal for a duplicate.
+type Table[T any] struct {
+	name, ttl string
+	key       []string
+}
+
+// NewTable declares a table.
+func NewTable[T any](name string, d Definition) Table[T] {
+	fields := slices.Concat(d.Key, d.Required)
+	for _, x := range d.Indexes {
+		fields = append(fields, x.Fields...)
+	}
+	for _, field := range fields {
+		path, _, _ := strings.Cut(field, ":")
+		if !coder.HasField(reflect.TypeFor[T](), strings.TrimSuffix(path, "[]")) {
+			panic("locus guest: table " + name + ": " +
+				coder.TypeName[T]() + " has no field with the JSON name " + path)
+		}
+	}
+
+	declared["tables"] = append(declared["tables"], struct {
+		Name string `json:"name"`
+		Definition
+	}{name, d})
+	return Table[T]{name: ":" + name, key: d.Key}
+}
+
+// WithTTL returns a handle whose writes give records a time to live.
+func (t Table[T]) WithTTL(ttl time.Duration) Table[T] { return Table[T]{t.name, ttl.String(), t.key} }
+
+// Get returns the record with a primary key, or nil.
+func (t Table[T]) Get(tx txn.Reader, key ...any) (*T, error) {
+	return do[*T](operation{"op": "table.get", "table": t.name, "key": key})
+}
+
+// GetMany returns the record, or nil, for each primary key.
+func (t Table[T]) GetMany(tx txn.Reader, keys ...[]any) ([]*T, error) {
+	return do[[]*T](operation{"op": "table.get_many", "table": t.name, "keys": append([][]any{}, keys...)})
+}
+
+// Insert adds a record whose primary key is not taken.
+func (t Table[T]) Insert(tx txn.Tx, record T) error {
+	return exec(operation{"op": "table.insert", "table": t.name, "record": &record, "ttl": t.ttl})
+}
+
+// Put adds or replaces a record. It keeps the stored fields that T lacks, which other code may have added.
+func (t Table[T]) Put(tx txn.Tx, record T) error {
+	text, err := coder.JSON[*T]().Encode(&record)
+	if err != nil {
+		return err
+	}
+
+	// Take the primary key from the encoded record. The name of a key field may be a path with dots.
+	var key []json.RawMessage
+	for _, field := range t.key {
+		value := text
+		for name := range strings.SplitSeq(strings.Split(field, ":")[0], ".") {
+			value = rawjson.ObjectOf(value)[name]
+		}
+		key = append(key, value)
+	}
+
+	// Carry over the stored fields that T lacks. An error of the get is ignored, because the put reports it too.
+	stored, _ := do[json.RawMessage](operation{"op": "table.get", "table": t.name, "key": key})
+	if old, err := coder.JSON[*T]().Decode(stored); err == nil && old != nil {
+		text = rawjson.KeepUnknown[T](stored, old, text)
+	}
+	return exec(operation{"op": "table.put", "table": t.name, "record": json.RawMessage(text), "ttl": t.ttl})
+}
+
+// ReplaceFields gives some fields exactly these values. It returns the new record, or a *Refusal if there is none.
+func (t Table[T]) ReplaceFields(tx txn.Tx, fields map[string]any, key ...any) (T, error) {
+	return do[T](operation{"op": "table.replace_fields", "table": t.name, "key": key, "set": fields, "ttl": t.ttl})
+}
+
+// Update is like ReplaceFields, but applies a JSON merge patch: maps and structs are merged, and nil removes a field.
+func (t Table[T]) Update(tx txn.Tx, set map[string]any, key ...any) (T, error) {
+	return do[T](operation{"op": "table.update", "table": t.name, "key": key, "set": set, "ttl": t.ttl})
+}
+
+// Delete removes a record, and reports whether there was one.
+func (t Table[T]) Delete(tx txn.Tx, key ...any) (bool, error) {
+	return do[bool](operation{"op": "table.delete", "table": t.name, "key": key})
+}
