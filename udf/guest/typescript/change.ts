@@ -1,5 +1,6 @@
 import { Format, fromBase64, host } from "./host.js";
 import type { Received } from "./json.js";
+import type { Reviver } from "./revive.js";
 
 /** The argument of a trigger's function, as the ABI has it. */
 export interface EncodedChange {
@@ -21,7 +22,7 @@ interface Values<T> {
 }
 
 /** A change of one key. Its values are JSON; `text` and `bytes` have them in other forms. */
-export interface Change<T = unknown> extends Values<Received<T>> {
+export interface Change<T = unknown, Value = Received<T>> extends Values<Value> {
   readonly key: string;
   readonly deleted: boolean;
   readonly timestamp: bigint;
@@ -35,27 +36,30 @@ export interface Change<T = unknown> extends Values<Received<T>> {
   readonly bytes: Values<Uint8Array>;
 }
 
-const decode = <T>(base64: string | null | undefined, format: Format): T | undefined =>
-  typeof base64 === "string" ? host.convert<T>(Format.bytes, fromBase64(base64), format) : undefined;
+function decode<T>(base64: string | null | undefined, format: Format, revive?: Reviver): T | undefined {
+  if (typeof base64 !== "string") return undefined;
+  const value = host.convert<T>(Format.bytes, fromBase64(base64), format);
+  return revive ? revive(value) : value;
+}
 
 /** The values are decoded on first use, because they need not be JSON. */
-function valuesOf<T>(change: EncodedChange, format: Format): Values<T> {
+function valuesOf<T>(change: EncodedChange, format: Format, revive?: Reviver): Values<T> {
   let value: T | undefined, previous: T | undefined;
   return {
     get value() {
-      return (value ??= decode(change.value, format));
+      return (value ??= decode(change.value, format, revive));
     },
     get previous() {
-      return (previous ??= decode(change.previous, format));
+      return (previous ??= decode(change.previous, format, revive));
     },
   };
 }
 
-export function changeOf<T>(change: EncodedChange | null): Change<T> {
+export function changeOf<T>(change: EncodedChange | null, revive?: Reviver): Change<T> {
   if (typeof change?.key !== "string" || typeof (change.value ?? "") !== "string" || typeof (change.previous ?? "") !== "string") {
     throw new TypeError(`the argument of a trigger is a change in base64, such as {"key":"YQ==","value":"Mg=="}`);
   }
-  const decoded = Object.assign(valuesOf<T>(change, Format.json), {
+  const decoded = Object.assign(valuesOf<T>(change, Format.json, revive), {
     key: decode<string>(change.key, Format.text),
     deleted: change.deleted ?? false,
     timestamp: BigInt(change.timestamp ?? 0),

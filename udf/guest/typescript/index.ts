@@ -3,7 +3,8 @@
 
 export { Decimal } from "./decimal.js";
 export { FunctionError, Refusal } from "./errors.js";
-export { procedure, pure, readOnly, readWrite, schedule, trigger, view } from "./functions.js";
+export { json, type FieldType } from "./fields.js";
+export { migration, procedure, pure, readOnly, readWrite, schedule, trigger, view } from "./functions.js";
 export type { Change } from "./change.js";
 export type { AppOptions, Definition, Options, ProcedureOptions, ViewOptions } from "./definition.js";
 export type { Arriving, Received, Sent } from "./json.js";
@@ -12,6 +13,6 @@ export type { Keyspace, Queue, ReadKeyspace, Tx, ViewTx } from "./procedure.js";
 export { map, range } from "./span.js";
 export type { Columns, Reducer, Row } from "./span.js";
 export { counter, queue, table, type TableDefinition } from "./app.js";
-export type { ListOptions, Table } from "./table.js";
+export type { ListOptions, RowOf, Table, TableTypes } from "./table.js";
 export { pack, unpack } from "./tuple.js";
 export type { Key, Tuple } from "./tuple.js";

@@ -31,9 +31,14 @@ export interface Tx extends ViewTx {
   requireLock(name: string, token: string | bigint, keyspace?: string): void;
   /** Calls a function on a key exactly once, after the commit. */
   send(keyspace: string, key: Key, name: string, argument?: unknown): void;
-  /** Calls a procedure of the app exactly once, `delay` milliseconds after the commit. A procedure can name itself. */
-  later<A>(procedure: Definition<"procedure", A, unknown>, argument: NoInfer<A>, options?: { delay?: number }): void;
-  later(procedure: string, argument?: unknown, options?: { delay?: number }): void;
+  /**
+   * Calls a procedure of the app exactly once, `delay` milliseconds after the commit, and returns the ID of the call.
+   * A procedure can name itself.
+   */
+  later<A>(procedure: Definition<"procedure", A, unknown>, argument: NoInfer<A>, options?: { delay?: number }): string;
+  later(procedure: string, argument?: unknown, options?: { delay?: number }): string;
+  /** Cancels a later call, unless it has already run. */
+  cancel(id: string): void;
 }
 
 export interface Queue {
@@ -129,7 +134,9 @@ export const procedureTx: Tx = withCall<Tx>({
   later(procedure: string | object, argument: unknown = null, options?: { delay?: number }) {
     const name = typeof procedure === "string" ? procedure : (procedure as { name?: string }).name;
     if (!name) throw new TypeError("later takes a procedure that the main file exports, or its name");
-    run({ op: "call.later", function: `:${name}`, argument, delay: delayOf(options) });
+    const call = { op: "call.later", function: `:${name}`, argument, delay: delayOf(options) };
+    return run<{ id: string }>(call)?.id; // the nodes of earlier releases return null
   },
+  cancel: (id) => void run({ op: "call.cancel", id }),
   run,
 });
