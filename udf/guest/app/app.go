@@ -1,12 +1,13 @@
 // Package app declares an app in Go: its tables, queues, counters and functions. "locus deploy" creates what a module
 // declares.
 //
-//	var seats = app.NewTable[Seat]("seats", app.Definition{Key: []string{"id:integer"}})
+//	var seats = app.NewTable[Seat]("seats", app.Definition{Key: []string{"id"}})
 //
 //	func init() { app.Procedure("reserve", app.Options{}, reserve) }
 //
 // Declarations belong in package variables and init functions, and panic if they are invalid. The node carries out
-// the operations, so they work only in WebAssembly: test an app with "locus fn test", and not with package guesttest.
+// the operations, so they work only in WebAssembly: test an app with "locus fn test" or package locustest, and not with
+// package guesttest.
 package app
 
 import (
@@ -128,10 +129,44 @@ func Schedule(name, cron string, f func(context.Context, txn.Tx) error) {
 	guest.Procedure(name, func(ctx context.Context, tx txn.Tx, _ any) (any, error) { return nil, f(ctx, tx) })
 }
 
+// Migration registers a procedure that a deploy runs once for each row of a table. Old is any type into which the
+// stored JSON decodes, so it can have fields that T has lost. f changes the row with the methods of the table.
+// Migrations run in the order of their registration. The cluster records their names, and does not run them again.
+func Migration[T, Old any](name string, on Table[T], f func(context.Context, txn.Tx, Old) error) {
+	functions[name] = function{Options: Options{Internal: true}}
+	declared["migrations"] = append(declared["migrations"], map[string]string{"name": name, "table": on.name[1:]})
+	decode := coder.JSON[Old]().Decode
+
+	guest.Procedure(name, func(ctx context.Context, tx txn.Tx, _ any) (any, error) {
+		stored, found, err := tx.Get("", guest.CallInfo(ctx).Key)
+		if !found {
+			return nil, cmp.Or(err, errNoRow)
+		}
+		row, err := decode(stored)
+		if err != nil {
+			return nil, err
+		}
+		return nil, f(ctx, tx, row)
+	})
+}
+
+var errNoRow = errors.New("a migration cannot be called directly: a deploy runs it for each row")
+
 // Later schedules a call of one of the app's procedures, which runs exactly once, when the delay has passed after the
 // commit. A procedure can schedule itself.
 func Later(tx txn.Tx, procedure string, argument any, delay time.Duration) error {
-	return exec(operation{
+	_, err := LaterWithID(tx, procedure, argument, delay)
+	return err
+}
+
+// LaterWithID is like Later, and also returns the ID that Cancel takes.
+func LaterWithID(tx txn.Tx, procedure string, argument any, delay time.Duration) (string, error) {
+	return create(operation{
 		"op": "call.later", "function": ":" + procedure, "argument": argument, "delay": max(delay, 0).String(),
 	})
+}
+
+// Cancel cancels a later call, unless it has already run.
+func Cancel(tx txn.Tx, id string) error {
+	return exec(operation{"op": "call.cancel", "id": id})
 }

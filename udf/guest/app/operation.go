@@ -42,3 +42,9 @@ func exec(op operation) error {
 	_, err := do[struct{}](op)
 	return err
 }
+
+// create runs an operation whose result has the ID of a new job or call.
+func create(op operation) (id string, _ error) {
+	result, err := do[struct{ ID string }](op)
+	return result.ID, err
+}

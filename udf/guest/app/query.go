@@ -73,6 +73,18 @@ func (t Table[T]) Scan(tx txn.Reader, q Query) iter.Seq2[T, error] {
 	}
 }
 
+// All returns what Scan yields. Without records, the slice is empty and not nil, so that its JSON is an array.
+func (t Table[T]) All(tx txn.Reader, q Query) ([]T, error) {
+	all := []T{}
+	for record, err := range t.Scan(tx, q) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, record)
+	}
+	return all, nil
+}
+
 // scanPage is the number of records that Scan reads at once.
 const scanPage = 100
 

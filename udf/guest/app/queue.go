@@ -18,11 +18,17 @@ func NewQueue[T any](name string) Queue[T] {
 
 // Enqueue adds a job that is due after a delay.
 func (q Queue[T]) Enqueue(tx txn.Tx, payload T, delay time.Duration) error {
+	_, err := q.EnqueueWithID(tx, payload, delay)
+	return err
+}
+
+// EnqueueWithID is like Enqueue, and also returns the ID of the job.
+func (q Queue[T]) EnqueueWithID(tx txn.Tx, payload T, delay time.Duration) (string, error) {
 	field := "payload"
 	if _, ok := any(payload).([]byte); ok {
 		field = "payload_base64"
 	}
-	return exec(operation{"op": "queue.enqueue", "queue": q.name, field: &payload, "delay": max(delay, 0).String()})
+	return create(operation{"op": "queue.enqueue", "queue": q.name, field: &payload, "delay": max(delay, 0).String()})
 }
 
 // Ack deletes a job, or returns a *Refusal if its delivery has ended.

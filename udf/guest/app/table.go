@@ -12,8 +12,24 @@ import (
 	"github.com/locuskv/locus/udf/internal/coder"
 )
 
-// Definition defines a table. A field is a JSON name with a type, such as "id:integer", "buyer:string?" or
-// "tags[]:string".
+// Definition defines a table. It names fields by their JSON names, such as "id". An index on a slice has an entry for
+// each element. A path into a field that holds JSON needs a type, as in "meta.city:string?".
+//
+// The fields of the table follow from its struct, and Locus refuses a write with another field or type:
+//
+//	string, bool, float64, float32   the type of that name
+//	int, uint8 and so on             integer
+//	time.Time                        time
+//	[]byte                           bytes
+//	a type with MarshalText          string
+//	a slice of these                 an array
+//	any other type                   json
+//
+// Pointers, slices, maps, interfaces and fields with omitempty or omitzero are optional, unless they are in Key or
+// Required.
+//
+// If all fields of Key have types, as in "id:integer", the records can have any fields. The fields of indexes then
+// need types too, as in "buyer:string?" or "tags[]:string".
 type Definition struct {
 	Key       []string `json:"key"`
 	Partition string   `json:"partition"` // the name of the key's first field; if empty, the table stays in one range
@@ -34,6 +50,7 @@ type Index struct {
 type Table[T any] struct {
 	name, ttl string
 	key       []string
+	hasFields bool
 }
 
 // NewTable declares a table.
@@ -50,15 +67,29 @@ func NewTable[T any](name string, d Definition) Table[T] {
 		}
 	}
 
+	var columns []string
+	if slices.ContainsFunc(d.Key, func(field string) bool { return !strings.Contains(field, ":") }) {
+		columns = coder.Columns(reflect.TypeFor[T](), slices.Concat(d.Key, d.Required))
+		if columns == nil {
+			panic("locus guest: table " + name + ": the key needs types, as in \"id:integer\", because " +
+				coder.TypeName[T]() + " is not a struct that is encoded by its fields")
+		}
+		d.Required = nil
+	}
+
 	declared["tables"] = append(declared["tables"], struct {
-		Name string `json:"name"`
+		Name   string   `json:"name"`
+		Fields []string `json:"fields,omitempty"`
 		Definition
-	}{name, d})
-	return Table[T]{name: ":" + name, key: d.Key}
+	}{name, columns, d})
+	return Table[T]{name: ":" + name, key: d.Key, hasFields: columns != nil}
 }
 
 // WithTTL returns a handle whose writes give records a time to live.
-func (t Table[T]) WithTTL(ttl time.Duration) Table[T] { return Table[T]{t.name, ttl.String(), t.key} }
+func (t Table[T]) WithTTL(ttl time.Duration) Table[T] {
+	t.ttl = ttl.String()
+	return t
+}
 
 // Get returns the record with a primary key, or nil.
 func (t Table[T]) Get(tx txn.Reader, key ...any) (*T, error) {
@@ -67,7 +98,18 @@ func (t Table[T]) Get(tx txn.Reader, key ...any) (*T, error) {
 
 // GetMany returns the record, or nil, for each primary key.
 func (t Table[T]) GetMany(tx txn.Reader, keys ...[]any) ([]*T, error) {
-	return do[[]*T](operation{"op": "table.get_many", "table": t.name, "keys": append([][]any{}, keys...)})
+	return t.GetManyBy(tx, "", keys...)
+}
+
+// GetBy returns the record with these values in a unique index, or nil.
+func (t Table[T]) GetBy(tx txn.Reader, index string, values ...any) (*T, error) {
+	return do[*T](operation{"op": "table.get", "table": t.name, "index": index, "key": values})
+}
+
+// GetManyBy returns what GetBy does for each list of values.
+func (t Table[T]) GetManyBy(tx txn.Reader, index string, keys ...[]any) ([]*T, error) {
+	keys = append([][]any{}, keys...)
+	return do[[]*T](operation{"op": "table.get_many", "table": t.name, "index": index, "keys": keys})
 }
 
 // Insert adds a record whose primary key is not taken.
@@ -75,8 +117,13 @@ func (t Table[T]) Insert(tx txn.Tx, record T) error {
 	return exec(operation{"op": "table.insert", "table": t.name, "record": &record, "ttl": t.ttl})
 }
 
-// Put adds or replaces a record. It keeps the stored fields that T lacks, which other code may have added.
+// Put adds or replaces a record. In a table whose records can have any fields, it keeps the stored ones that T lacks,
+// which other code may have added.
 func (t Table[T]) Put(tx txn.Tx, record T) error {
+	if t.hasFields {
+		return exec(operation{"op": "table.put", "table": t.name, "record": &record, "ttl": t.ttl})
+	}
+
 	text, err := coder.JSON[*T]().Encode(&record)
 	if err != nil {
 		return err
