@@ -132,7 +132,7 @@ func (s *Store) deliver(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		s.deliverUnlock(r, d, m.Unlock, done)
 		return
 	}
-	if len(m.Parts) > 0 || r.seq.held.messages.Load() < s.opts.chainLimit(0) {
+	if len(m.Parts) > 0 || m.Cancel || r.seq.held.messages.Load() < s.opts.chainLimit(0) {
 		s.deliverInOrder(r, d.key, m.Key, done)
 		return
 	}
@@ -335,9 +335,12 @@ func (e jobEval) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 // receiveOne lets a message take effect, and returns its receipt.
 func (e jobEval) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *keyrecord.Record, err error) {
 	left := 0
-	if len(m.Parts) > 0 {
+	switch {
+	case len(m.Parts) > 0:
 		left, err = e.MergeParts(d.Key, m.Parts)
-	} else {
+	case m.Cancel:
+		err = e.Cancel(d.Key, m)
+	default:
 		err = e.runMessage(d.Key, m)
 	}
 	if err != nil {
@@ -412,7 +415,11 @@ func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) 
 	if m.Depth > jobeval.MaxDepth {
 		task.State, due = locuspb.Task_DEAD, 0
 	}
-	e.SetRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: key, ID: m.Id, Due: due, Revision: 1, Body: storefmt.MustMarshal(task)})
+	id := m.Id
+	if len(m.Task) == jobeval.CallIDLen {
+		id = m.Task
+	}
+	e.SetRecord(&keyrecord.Record{Kind: keyrecord.Task, Key: key, ID: id, Due: due, Revision: 1, Body: storefmt.MustMarshal(task)})
 }
 
 // settle is the dueHandler of receipts. It asks the sender's range what has become of the message. Once that is gone as

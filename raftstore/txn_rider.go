@@ -85,6 +85,9 @@ func (s *Store) runProcedure(r *Replica, req *locuspb.Request, run *taskRun, don
 			if rec := e.dueNow(&run.dueRecord); rec == nil || rec.Due > e.TS {
 				return jobeval.ErrOutdated
 			}
+			if err := e.checkNotCanceled(run); err != nil {
+				return err
+			}
 			if err := checkTaskResult(run.task, ran.Result); err != nil {
 				return err
 			}
@@ -107,6 +110,20 @@ func (s *Store) runProcedure(r *Replica, req *locuspb.Request, run *taskRun, don
 			}, done)
 		}
 	})
+}
+
+// checkNotCanceled refuses the commit of a task whose mark exists or is locked (rule Q12). It does not wait for the lock,
+// because the commit may hold locks that the canceling transaction needs.
+func (e jobEval) checkNotCanceled(run *taskRun) error {
+	mark := appfmt.CancelMark(run.key, run.id)
+	_, marked, err := e.b.reader.get(mark)
+	if err != nil {
+		return e.Fail(err)
+	}
+	if marked || e.b.q.locks.Exclusive(mark) != nil {
+		return jobeval.ErrOutdated
+	}
+	return nil
 }
 
 // postponeTask stores the task of a run that was no attempt, and lets it wait at least until a timestamp.

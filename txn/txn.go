@@ -99,6 +99,10 @@ type Message struct {
 	// Later makes the call a task that is due after Delay, and that begins a new chain of messages. Function must be in an app.
 	Later bool
 	Delay time.Duration
+	// Task and Cancel are set by nodes for the functions of apps, and refused from clients. Task is the ID of the task
+	// that the message creates or, with Cancel, deletes.
+	Task   []byte
+	Cancel bool
 }
 
 // Send is the method of Sender for any Tx. It returns errors.ErrUnsupported if tx is not a Sender.

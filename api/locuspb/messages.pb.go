@@ -38,8 +38,11 @@ type Message struct {
 	Caller    string                 `protobuf:"bytes,11,opt,name=caller,proto3" json:"caller,omitempty"`        // as in Task; set by the node that commits the sender's transaction
 	Procedure bool                   `protobuf:"varint,12,opt,name=procedure,proto3" json:"procedure,omitempty"` // set by the node that receives the message: the call becomes a task
 	// later: the call becomes a task that is due delay_ms after it was sent, and begins a new chain. From cluster version 18.
-	Later         bool  `protobuf:"varint,13,opt,name=later,proto3" json:"later,omitempty"`
-	DelayMs       int64 `protobuf:"varint,14,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	Later   bool   `protobuf:"varint,13,opt,name=later,proto3" json:"later,omitempty"`
+	DelayMs int64  `protobuf:"varint,14,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	Task    []byte `protobuf:"bytes,15,opt,name=task,proto3" json:"task,omitempty"` // the id that the task of a later call gets; empty: that of the message
+	// cancel: in place of a call, the message deletes `task`, whose user key is the argument. From cluster version 21.
+	Cancel        bool `protobuf:"varint,16,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +173,20 @@ func (x *Message) GetDelayMs() int64 {
 		return x.DelayMs
 	}
 	return 0
+}
+
+func (x *Message) GetTask() []byte {
+	if x != nil {
+		return x.Task
+	}
+	return nil
+}
+
+func (x *Message) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
 }
 
 // Unlock ends the lock of a transaction, and makes its writes. It may arrive more than once.
@@ -771,7 +788,7 @@ var File_locus_v1_messages_proto protoreflect.FileDescriptor
 
 const file_locus_v1_messages_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x91\x03\n" +
+	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xbd\x03\n" +
 	"\aMessage\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1a\n" +
@@ -787,7 +804,9 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x06caller\x18\v \x01(\tR\x06caller\x12\x1c\n" +
 	"\tprocedure\x18\f \x01(\bR\tprocedure\x12\x14\n" +
 	"\x05later\x18\r \x01(\bR\x05later\x12\x19\n" +
-	"\bdelay_ms\x18\x0e \x01(\x03R\adelayMs\"\xc5\x01\n" +
+	"\bdelay_ms\x18\x0e \x01(\x03R\adelayMs\x12\x12\n" +
+	"\x04task\x18\x0f \x01(\fR\x04task\x12\x16\n" +
+	"\x06cancel\x18\x10 \x01(\bR\x06cancel\"\xc5\x01\n" +
 	"\x06Unlock\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x0e\n" +

@@ -151,11 +151,13 @@ func (a *App) commit(tx *memstore.Txn, caller string) error {
 		a.trigger(udf.Change{Key: []byte(key), Value: tx.Writes[appName][key]}, tx.Now)
 	}
 
-	// A message is either a later call, or an enqueue from a partition.
+	// A message is a cancellation, a later call, or an enqueue from a partition.
 	for _, m := range tx.Sent {
-		if _, name, later := appfmt.Split(m.Function); later {
-			due := tx.Now.Add(m.Delay)
-			a.pending = append(a.pending, Options{Function: name, Argument: m.Argument, Caller: caller, Now: due})
+		if m.Cancel {
+			a.pending = slices.DeleteFunc(a.pending, func(o Options) bool { return o.task == m.Task })
+		} else if _, name, later := appfmt.Split(m.Function); later {
+			call := Options{Function: name, Argument: m.Argument, Caller: caller, Now: tx.Now.Add(m.Delay), task: m.Task}
+			a.pending = append(a.pending, call)
 		} else if post, payload, err := queuefmt.Decode[queuefmt.Request](m.Argument); err == nil {
 			_ = tx.Put(appName, queuefmt.Keys(m.Key).Payload(post.ID), payload) // Commit returns its error
 		}

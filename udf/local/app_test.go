@@ -3,6 +3,7 @@
 package local
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -105,6 +106,30 @@ func TestWhatFollowsACall(t *testing.T) {
 		do {"ops":[{"op":"call.later","function":":fail"}]} -> error: "app:fail" failed
 		.jobs q -> [{"p":"a"}]
 		spin null -> error: end the cycle`)
+}
+
+func TestCancelOfALaterCall(t *testing.T) {
+	module := appguest.Module(`{"queues":["q"],"functions":[{"name":"post"},{"name":"plan"},{"name":"cancel"}]}`,
+		`post=[{"op":"queue.enqueue","queue":"q","payload":$}]`,
+		`plan=[{"op":"call.later","function":":post","argument":$,"delay":"1m"}]`,
+		`cancel=[{"op":"call.cancel","id":$}]`)
+	app, err := OpenApp(t.Context(), module, guestcache.Dir())
+	require.NoError(t, err)
+	call := func(function, argument string) []byte {
+		report, err := app.Call(t.Context(), Options{Function: function, Argument: []byte(argument)})
+		require.NoError(t, err)
+		return report.Result
+	}
+
+	call("plan", "1")
+	var planned []struct{ ID json.RawMessage }
+	require.NoError(t, json.Unmarshal(call("plan", "2"), &planned))
+	call("cancel", string(planned[0].ID))
+	_, err = app.Step(t.Context(), ".advance", "1h")
+	require.NoError(t, err)
+	jobs, err := app.Step(t.Context(), ".jobs", "q")
+	require.NoError(t, err)
+	require.JSONEq(t, "[1]", string(jobs.Result))
 }
 
 func TestAnExpiryCallsTriggers(t *testing.T) {

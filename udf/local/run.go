@@ -54,6 +54,7 @@ type Options struct {
 
 	app    *App           // has the data, if the function is in an app
 	repeat *cron.Schedule // of a pending call of an app
+	task   string         // the ID of a pending later call
 }
 
 // Report is the outcome of a run.

@@ -124,7 +124,7 @@ func Of(m txn.Message, global []byte) *locuspb.Message {
 	}
 	return &locuspb.Message{
 		Key: global, Function: m.Function, Argument: bytes.Clone(m.Argument), Codec: uint32(codec),
-		Later: m.Later, DelayMs: max(m.Delay.Milliseconds(), 0),
+		Later: m.Later, DelayMs: max(m.Delay.Milliseconds(), 0), Task: m.Task, Cancel: m.Cancel,
 	}
 }
 

@@ -103,6 +103,8 @@ const (
 	Bundles Number = 21
 	// InlinePayloads lets a job of a work queue have a small payload inside its record.
 	InlinePayloads = Bundles
+	// Cancels adds the messages that cancel later calls.
+	Cancels = Bundles
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster

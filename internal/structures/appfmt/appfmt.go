@@ -10,6 +10,7 @@
 //	(null, 2) + "mail/..."               a queue, as package queuefmt describes it
 //	(null, 3, "visits", key...)          a counter
 //	(null, 4, ...)                       the records of deploys
+//	(partition, 9) + task ID             the mark of a later call that is being canceled, in any partition
 //
 // Tables, functions, triggers and schedules have names such as "tickets:seats". An app's code leaves out the name of
 // the app, as in ":seats", and calls the app's keyspace "". One module can therefore serve several apps.
@@ -44,6 +45,10 @@ func Unprotected(key []byte) bool {
 	area := string(key[:min(len(key), len(Queues))])
 	return area == Queues || area == Counters
 }
+
+// CancelMark returns the key that keeps a task from committing until a message has deleted both (rule Q12). home is the
+// task's key, and may be global.
+func CancelMark(home, task []byte) []byte { return []byte(string(home) + "\x19\x09" + string(task)) }
 
 // Name returns the full name of an app's member.
 func Name(app, member string) string { return app + ":" + member }

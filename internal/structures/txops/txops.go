@@ -72,9 +72,10 @@ type Op struct {
 	Lock          string          `json:"lock,omitempty"`
 	Token         string          `json:"token,omitempty"`
 
-	// These belong to call.later, which only the functions of apps have. Package appbind runs it.
+	// These belong to call.later and call.cancel, which only the functions of apps have. Package appbind runs them.
 	Function string          `json:"function,omitempty"`
 	Argument json.RawMessage `json:"argument,omitempty"`
+	ID       string          `json:"id,omitempty"`
 
 	// Verbatim runs the operation on tables.Table.Verbatim.
 	Verbatim bool `json:"-"`

@@ -29,3 +29,25 @@ func TestTheTriggerOfAnAppFollowsItsDeploys(t *testing.T) {
 		require.Equal(t, []int{1, 1}, []int{app.Queues[0].Ready, app.Queues[1].Ready})
 	})
 }
+
+func TestAProcedureCancelsALaterCall(t *testing.T) {
+	const definition = `{"queues": ["mail"], "functions": [{"name": "plan"}, {"name": "cancel"}, {"name": "tell"}]}`
+	inWorld(t, func(t *testing.T, w *world) {
+		require.NoError(t, locustest.Deploy(w.ctx, w.DB, "shop", appguest.Module(definition,
+			`plan=[{"op": "call.later", "function": ":tell", "delay": "2s"}]`,
+			`cancel=[{"op": "call.cancel", "id": $}]`,
+			`tell=[{"op": "queue.enqueue", "keyspace": "", "queue": "mail", "payload": "due"}]`)))
+		plan := client.NewFunc[int, []struct{ ID string }]("plan")
+		_, err := plan.Call(w.ctx, w.DB.App("shop"), 1)
+		require.NoError(t, err)
+		second, err := plan.Call(w.ctx, w.DB.App("shop"), 2)
+		require.NoError(t, err)
+		_, err = client.NewFunc[string, any]("cancel").Call(w.ctx, w.DB.App("shop"), second[0].ID)
+		require.NoError(t, err)
+
+		time.Sleep(5 * time.Second)
+		app, err := appclient.Describe(w.ctx, w.DB, "shop")
+		require.NoError(t, err)
+		require.Equal(t, 1, app.Queues[0].Ready)
+	})
+}

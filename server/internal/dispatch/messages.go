@@ -35,7 +35,7 @@ func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		call := &locuspb.CallRequest{Key: m.Key, Function: x.Function, Codec: locuspb.Codec(x.Codec)}
 		var f functions.Function
 		var err error
-		if len(x.Parts) == 0 {
+		if len(x.Parts) == 0 && !x.Cancel {
 			d.c.Functions.Localize(call)
 			f, _, err = d.admitBackground(ctx, admitted, call, true)
 		} else {

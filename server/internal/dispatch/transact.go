@@ -31,6 +31,9 @@ func (d *Dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 		req.Op = &locuspb.Request_Transact{Transact: t}
 	}
 	for i, m := range t.Messages { // only nodes may set the other fields
+		if m.Task != nil || m.Cancel {
+			err = &api.InvalidArgumentError{Reason: "only a function of an app can name or cancel a later call"}
+		}
 		t.Messages[i] = &locuspb.Message{Key: m.Key, Function: m.Function, Argument: m.Argument, Codec: m.Codec, Caller: authorize.ClaimantOf(ctx).Owner}
 		t.Messages[i].Later, t.Messages[i].DelayMs = m.Later, m.DelayMs
 	}

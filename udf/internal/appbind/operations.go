@@ -1,27 +1,24 @@
 package appbind
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"slices"
 
-	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/internal/structures/undolog"
-	"github.com/locuskv/locus/internal/text/duration"
-	"github.com/locuskv/locus/txn"
-	"github.com/locuskv/locus/udf/internal/shape"
 )
 
-// Do is op.Run with relative names, and with the operation call.later. tx is the transaction that Begin got, or wraps it.
+// Do is op.Run with relative names, and with the operations on later calls. tx is the transaction that Begin got, or
+// wraps it.
 func (r *Run) Do(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) {
 	switch {
 	case op.Op == "call.later":
-		return json.RawMessage("null"), r.later(tx, op)
+		return r.later(tx, op)
+	case op.Op == "call.cancel":
+		return json.RawMessage("null"), r.cancel(tx, op.ID)
 	case op.Table != "":
 		return r.onTable(tx, op)
 	case op.Queue != "" && appfmt.Resolve(r.b.app, op.Keyspace) == r.b.app:
@@ -90,44 +87,4 @@ func (t *confinedTx) admit(a *fulltx.Access) error {
 			`which opens all its rows to every tenant's call`, t.run.b.Partition.Name, t.table)
 	}
 	return t.denial
-}
-
-// later sends a call of a procedure of the same module to its home.
-func (r *Run) later(tx txn.Tx, op *txops.Op) (err error) {
-	m := txn.Message{
-		Keyspace: r.b.app,
-		Function: appfmt.Resolve(r.b.app, op.Function),
-		Argument: op.Argument,
-		Later:    true,
-	}
-	app, name, _ := appfmt.Split(m.Function)
-	codec, known := r.b.procedures[name]
-	if app != r.b.app || !known {
-		return invalidCall(name, "the app has no such procedure")
-	}
-
-	m.Raw = codec == shape.CodecRaw
-	if m.Argument == nil {
-		m.Argument = []byte("null")
-	}
-	if m.Delay, err = duration.Parse(cmp.Or(op.Delay, "0s")); err != nil {
-		return invalidCall(name, "its delay: "+err.Error())
-	}
-	target := r.b.definition.Function(name)
-	if m.Key, err = appdef.Home(target.Partition, m.Argument); err != nil {
-		return invalidCall(name, err.Error())
-	}
-
-	// A confined function must not get around its confinement by calling one that reaches more.
-	sharesMore := slices.ContainsFunc(target.Shared, func(name string) bool { return !r.b.reaches(name) })
-	reachesMore := !target.Confined() || !bytes.Equal(m.Key, r.partition) || sharesMore
-	if r.b.Confined() && reachesMore {
-		return denied(`it can call %q only if that is confined to the same partition, `+
-			`and if it declares in "shared" all that %q does`, name, name)
-	}
-	return txn.Send(tx, m)
-}
-
-func invalidCall(name, reason string) error {
-	return &txops.Refusal{Code: txops.CodeInvalid, Message: fmt.Sprintf("the later call of %.100q: %s", name, reason)}
 }

@@ -181,7 +181,10 @@ func (t *Txn) Send(m txn.Message) error {
 	if m.Raw {
 		codec = shape.CodecRaw
 	}
-	t.Sent = append(t.Sent, shape.Message{Keyspace: m.Keyspace, Key: slices.Clone(m.Key), Function: m.Function, Codec: codec, Argument: slices.Clone(m.Argument), Delay: m.Delay})
+	t.Sent = append(t.Sent, shape.Message{
+		Keyspace: m.Keyspace, Key: slices.Clone(m.Key), Function: m.Function, Codec: codec,
+		Argument: slices.Clone(m.Argument), Delay: m.Delay, Task: string(m.Task), Cancel: m.Cancel,
+	})
 	return nil
 }
 

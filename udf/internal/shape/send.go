@@ -16,6 +16,8 @@ type Message struct {
 	Codec    Codec
 	Argument []byte
 	Delay    time.Duration // of a later call
+	Task     string        // the ID of a later call's task
+	Cancel   bool          // the message cancels that task
 }
 
 // Targets are the functions that a function may call by Send.

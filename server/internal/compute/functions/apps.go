@@ -62,8 +62,11 @@ func (f *Manager) CheckHome(r udf.Runnable, key, argument []byte) error {
 }
 
 // CheckMessage is CheckKey for a message that is being sent. It also checks the fields with which a message
-// asks for a later call.
+// asks for a later call, or cancels one.
 func (f *Manager) CheckMessage(m *locuspb.Message) error {
+	if m.Cancel {
+		return f.Gate.Refuse(version.Cancels)
+	}
 	if !m.Later && m.DelayMs == 0 && !InApp(m.Function) {
 		return nil
 	}
