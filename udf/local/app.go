@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
@@ -30,6 +31,7 @@ const (
 // App is an app in memory, whose calls share data and a clock. The clock starts at 2030-01-01T00:00Z, and moves only
 // on request.
 type App struct {
+	name        string
 	module      []byte
 	compiledDir string
 	definition  *appdef.App
@@ -51,11 +53,20 @@ func OpenApp(ctx context.Context, module []byte, compiledDir string) (*App, erro
 		return nil, err
 	}
 
-	a := &App{module: module, compiledDir: compiledDir, tables: make(map[string]*tables.Table)}
+	a := &App{name: appName, module: module, compiledDir: compiledDir, tables: make(map[string]*tables.Table)}
 	if a.definition, err = appdef.Parse(f.Definition()); err != nil {
 		return nil, err
 	}
 	return a, a.reset()
+}
+
+// Rename gives the app the name that its errors show, in place of "app", and returns it to its initial state.
+func (a *App) Rename(name string) error {
+	if err := keys.CheckName(name + keys.IndexSuffix); err != nil {
+		return fmt.Errorf("%q cannot be the name of an app: %w", name, err)
+	}
+	a.name = name
+	return a.reset()
 }
 
 // reset returns the app to its initial state: empty tables, the initial time, and one pending call for each schedule.
@@ -66,7 +77,7 @@ func (a *App) reset() (err error) {
 	a.calls = 0
 
 	for _, t := range a.definition.Tables {
-		a.tables[t.Name], _ = tables.Open(appfmt.Name(appName, t.Name)) // Parse has checked the name
+		a.tables[t.Name], _ = tables.Open(appfmt.Name(a.name, t.Name)) // Parse has checked the name
 		createErr := a.tables[t.Name].Create(tx, t.Spec())
 		err = cmp.Or(err, createErr)
 	}
@@ -92,7 +103,7 @@ func (a *App) Call(ctx context.Context, o Options) (*Report, error) {
 
 func (a *App) run(ctx context.Context, o Options) (*Report, error) {
 	a.calls++
-	o.Function = appfmt.Name(appName, o.Function)
+	o.Function = appfmt.Name(a.name, o.Function)
 	o.CompiledDir = a.compiledDir
 	o.Now = a.state.Now
 	o.app = a
@@ -132,7 +143,7 @@ func (a *App) Step(ctx context.Context, step string, args ...string) (r *Report,
 // values returns a JSON array with the values of the selected keys. A value that is not JSON becomes a string.
 func (a *App) values(selects func(key []byte) bool) ([]byte, error) {
 	all := []any{}
-	for r := range a.state.Scan(appName, txn.Span{}) {
+	for r := range a.state.Scan(a.name, txn.Span{}) {
 		if !selects(r.Key) {
 			continue
 		}
@@ -147,8 +158,8 @@ func (a *App) values(selects func(key []byte) bool) ([]byte, error) {
 
 // commit applies a transaction, and adds the calls that follow from it to a.pending.
 func (a *App) commit(tx *memstore.Txn, caller string) error {
-	for _, key := range slices.Sorted(maps.Keys(tx.Writes[appName])) {
-		a.trigger(udf.Change{Key: []byte(key), Value: tx.Writes[appName][key]}, tx.Now)
+	for _, key := range slices.Sorted(maps.Keys(tx.Writes[a.name])) {
+		a.trigger(udf.Change{Key: []byte(key), Value: tx.Writes[a.name][key]}, tx.Now)
 	}
 
 	// A message is a cancellation, a later call, or an enqueue from a partition.
@@ -159,7 +170,7 @@ func (a *App) commit(tx *memstore.Txn, caller string) error {
 			call := Options{Function: name, Argument: m.Argument, Caller: caller, Now: tx.Now.Add(m.Delay), task: m.Task}
 			a.pending = append(a.pending, call)
 		} else if post, payload, err := queuefmt.Decode[queuefmt.Request](m.Argument); err == nil {
-			_ = tx.Put(appName, queuefmt.Keys(m.Key).Payload(post.ID), payload) // Commit returns its error
+			_ = tx.Put(a.name, queuefmt.Keys(m.Key).Payload(post.ID), payload) // Commit returns its error
 		}
 	}
 
@@ -174,7 +185,7 @@ func (a *App) trigger(c udf.Change, at time.Time) {
 	c.Timestamp = udf.Timestamp(timestamp(at))
 	for _, f := range a.definition.Functions {
 		if f.Trigger != "" && a.tables[f.Trigger].Owns(c.Key) {
-			c.Previous, _, _ = a.state.Get(appName, c.Key)
+			c.Previous, _, _ = a.state.Get(a.name, c.Key)
 			a.pending = append(a.pending, Options{Function: f.Name, Argument: c.AppendJSON(nil), Now: at})
 		}
 	}
@@ -197,8 +208,8 @@ func (a *App) wait(end time.Time) (due bool) {
 		// Go no further than the earliest expiry, and run the triggers for the records that expire then.
 		step = slices.Min(slices.AppendSeq([]time.Duration{step}, maps.Values(a.state.TTL)))
 		at := a.state.Now.Add(step)
-		for r := range a.state.Scan(appName, txn.Span{}) {
-			if a.state.TTL[memstore.ID{Keyspace: appName, Key: string(r.Key)}] == step {
+		for r := range a.state.Scan(a.name, txn.Span{}) {
+			if a.state.TTL[memstore.ID{Keyspace: a.name, Key: string(r.Key)}] == step {
 				a.trigger(udf.Change{Key: r.Key, Expires: udf.Timestamp(timestamp(at))}, at)
 			}
 		}

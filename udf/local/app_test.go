@@ -132,6 +132,18 @@ func TestCancelOfALaterCall(t *testing.T) {
 	require.JSONEq(t, "[1]", string(jobs.Result))
 }
 
+func TestRename(t *testing.T) {
+	module := appguest.Module(`{"tables":[{"name":"t","key":["p:string"]}],"functions":[{"name":"fail"}]}`, "fail=!7no")
+	app, err := OpenApp(t.Context(), module, guestcache.Dir())
+	require.NoError(t, err)
+	require.ErrorContains(t, app.Rename("a:b"), "cannot be the name of an app")
+	require.NoError(t, app.Rename("shop"))
+	_, err = app.Step(t.Context(), ".put", "t", `{"p":"a"}`)
+	require.NoError(t, err)
+	_, err = app.Call(t.Context(), Options{Function: "fail", Argument: []byte("null")})
+	require.ErrorContains(t, err, `"shop:fail" failed`)
+}
+
 func TestAnExpiryCallsTriggers(t *testing.T) {
 	play(t, appguest.Module(`{"tables":[{"name":"t","key":["p:string"],"ttl":"1m"}],"queues":["q"],`+
 		`"functions":[{"name":"tally","trigger":"t"}]}`, `tally=[{"op":"queue.enqueue","queue":"q","payload":1}]`), `

@@ -3,6 +3,7 @@
 package project
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +22,9 @@ import (
 
 // TestsFile is the name of a project's file of calls and their expected output.
 const TestsFile = "tests.txt"
+
+// SettingsFile is the name of a project's optional file of settings, such as {"app": "shop"}.
+const SettingsFile = "locus.json"
 
 // Project is a directory with the source of a module.
 type Project struct {
@@ -64,6 +68,26 @@ func Open(path string) (*Project, error) {
 	p.name = filepath.Base(dir) + ".wasm"
 	p.Output = filepath.Join(p.Dir, p.name)
 	return p, err
+}
+
+// App returns the name that the project's settings give its app, or "" if they give none.
+func (p *Project) App() (string, error) {
+	file := filepath.Join(p.Dir, SettingsFile)
+	text, err := os.ReadFile(file)
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+
+	// A misspelled field is refused, because the deploy would otherwise create a second app.
+	var settings struct{ App string }
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&settings); err != nil {
+		return "", fmt.Errorf(`%s must have the form {"app": "shop"}: %w`, file, err)
+	}
+	return settings.App, nil
 }
 
 // IsScript reports whether a file has the extension of TypeScript or JavaScript.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/build/project"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/udf/wasm"
@@ -35,11 +36,10 @@ functions. If a deploy stops early, run it again. To roll back, deploy the earli
 
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		return func(ctx context.Context, db *client.DB) error {
-			file, code, err := moduleOf(ctx, env, args)
+			app, code, err := moduleOf(ctx, env, *name, args)
 			if err != nil {
 				return err
 			}
-			app := appName(*name, file)
 			m := appclient.Module{Code: code}
 			if m.Definition, err = wasm.Definition(ctx, code); err != nil {
 				return err
@@ -63,12 +63,16 @@ functions. If a deploy stops early, run it again. To roll back, deploy the earli
 
 func appFlag(c *cobra.Command) *string {
 	return c.Flags().String("app", "",
-		"the name of the app; default: that of the project's directory, or of the .wasm file")
+		"the name of the app; default: that in locus.json, or else that of the project's directory or the .wasm file")
 }
 
-func appName(flag, file string) string {
-	return cmp.Or(flag, strings.TrimSuffix(filepath.Base(file), ".wasm"))
+// appName returns the name of a project's app: that of the flag, of its settings, or of its directory.
+func appName(flag string, p *project.Project) (string, error) {
+	written, err := p.App()
+	return cmp.Or(flag, written, moduleName(p.Output)), err
 }
+
+func moduleName(file string) string { return strings.TrimSuffix(filepath.Base(file), ".wasm") }
 
 // toStderr returns a copy of env that prints its results on the error stream.
 func toStderr(env *cli.Env) *cli.Env {
@@ -77,18 +81,21 @@ func toStderr(env *cli.Env) *cli.Env {
 	return &changed
 }
 
-// moduleOf reads the .wasm file that the arguments name, or else builds their project.
-func moduleOf(ctx context.Context, env *cli.Env, args []string) (file string, code []byte, err error) {
+// moduleOf reads the .wasm file that the arguments name, or else builds their project. It also names the app.
+func moduleOf(ctx context.Context, env *cli.Env, flag string, args []string) (app string, code []byte, err error) {
 	if len(args) == 1 && filepath.Ext(args[0]) == ".wasm" {
 		code, err = os.ReadFile(args[0])
-		return args[0], code, err
+		return cmp.Or(flag, moduleName(args[0])), code, err
 	}
 	p, err := openProject(env, args)
+	if err == nil {
+		app, err = appName(flag, p)
+	}
 	if err != nil {
 		return "", nil, err
 	}
 	code, err = build(ctx, env, p)
-	return p.Output, code, err
+	return app, code, err
 }
 
 func deploy(

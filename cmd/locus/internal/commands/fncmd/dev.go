@@ -136,8 +136,11 @@ func (d *devLoop) register(ctx context.Context, module []byte, began time.Time) 
 }
 
 func (d *devLoop) deploy(ctx context.Context, m appclient.Module) error {
-	name := appName(d.app, d.project.Output)
-	err := deploy(ctx, toStderr(d.env), d.db, name, m, appclient.Options{})
+	name, err := appName(d.app, d.project)
+	if err != nil {
+		return err
+	}
+	err = deploy(ctx, toStderr(d.env), d.db, name, m, appclient.Options{})
 	if app, err := appclient.Describe(ctx, d.db, name); err == nil {
 		d.follow(ctx, app.Functions)
 	}

@@ -55,6 +55,13 @@ func testProject(ctx context.Context, env *cli.Env, p *project.Project, module [
 		return nil, err
 	}
 	app, _ := local.OpenApp(ctx, module, p.CacheDir) // after an error, each call fails
+	name, err := p.App()
+	if app != nil && name != "" {
+		err = app.Rename(name)
+	}
+	if err != nil {
+		return nil, err
+	}
 	failed := 0
 	for _, c := range calls {
 		got := c.output(ctx, env, Trial{dir: p.Dir, app: app}, module)
