@@ -19,6 +19,7 @@ export type { DeadLetter, DeliveryOptions, Job, Payload, Queue, QueueCounts } fr
 export type { Received, Sent } from "./roundtrip.js";
 export type { SubscribeOptions, Subscription } from "./subscription.js";
 export type { FieldValue, Page, Patch, ReadRecords, Records, Selection, Table, TableDefinition, TableKey } from "./table.js";
+export type { Tables, TableTypes } from "./table.js";
 export type { ReadKeyspace, Transaction, TransactionKeyspace } from "./transaction.js";
 export { type Element, Float, pack, type Tuple, unpack, UUID } from "./tuple.js";
 export type { View } from "./view.js";

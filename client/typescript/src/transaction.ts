@@ -5,7 +5,7 @@ import type { Lease } from "./lock.js";
 import { Log } from "./log.js";
 import { type Job, type Payload, payloadOf, type Queue } from "./queue.js";
 import type { Received } from "./roundtrip.js";
-import { Records, type Table } from "./table.js";
+import { Records, type Table, type TableTypes, type Undeclared } from "./table.js";
 import type { Transport } from "./transport.js";
 import { Turn } from "./turn.js";
 import { sleep } from "./waiting.js";
@@ -26,9 +26,8 @@ export class Transaction {
   }
 
   /** Returns a table as this transaction sees it. The callback can catch "duplicate" and "record_not_found". */
-  table<T = Fields>(table: string | Table<T>): Records<T> {
-    const name = typeof table === "string" ? table : table.name;
-    return new Records(name, (operations, write) => this.#log.evaluate(operations, write), () => this.#log.pin());
+  table<T = Fields, S extends TableTypes = Undeclared<T>>(table: string | Table<T, S>): Records<T, unknown, unknown, S> {
+    return new Records(table, (operations, write) => this.#log.evaluate(operations, write), () => this.#log.pin());
   }
 
   /** Adds a job if the transaction commits. The `delay` is in milliseconds. */

@@ -1,6 +1,6 @@
 import { UnavailableError } from "./errors.js";
 import { parseJSON, stringifyJSON } from "./json.js";
-import { ReadRecords, type Table } from "./table.js";
+import { ReadRecords, type Table, type TableTypes, type Undeclared } from "./table.js";
 import { ReadKeyspace } from "./transaction.js";
 import type { Transport } from "./transport.js";
 import { type Fields, fields, type ReadOptions, type Timestamp } from "./wire.js";
@@ -32,8 +32,8 @@ export class View {
   }
 
   /** Returns a table as of the snapshot. */
-  table<T = Fields>(table: string | Table<T>): ReadRecords<T> {
-    return new ReadRecords(typeof table === "string" ? table : table.name, (reads) => this.#read(reads));
+  table<T = Fields, S extends TableTypes = Undeclared<T>>(table: string | Table<T, S>): ReadRecords<T, unknown, S> {
+    return new ReadRecords(table, (reads) => this.#read(reads));
   }
 
   #read(reads: Fields[]): Promise<unknown[]> {

@@ -72,3 +72,66 @@ test("a failed get does not change the route", async (t) => {
   await assert.rejects(db.table("t").get(1), { code: "overloaded" });
   assert.deepEqual(paths(sent), [record, "/v1/txn", record]);
 });
+
+type Event = { at: Date; edits?: Date[] | null; photo?: Uint8Array; text?: string };
+type Types = { name: "t"; row: Event; written: Event; replaced: object; patch: object; key: Date; unique: object; selection: object };
+type Module = { events: { types?: Types } };
+
+const micros = "2030-01-31T12:00:00.123456Z";
+const row = `{"at":"${micros}","edits":["2030-01-31T14:00:00+02:00"],"photo":"+/8=","text":"${micros}"}`;
+const described: Answer = [200, '{"fields":["at:time","edits:time[]?","photo:bytes?","text:string?","until:time?"]}'];
+const result = (json: string): Answer => [200, `{"results":[${json}],"digests":["d"]}`];
+
+test("a declared table returns Dates, and writes them back as they were stored", async (t) => {
+  const page = `{"records":[${row}]}`;
+  const { db, sent } = await connect(
+    t, [200, row], described, result("null"), result(`[null,${row}]`), [200, page], [200, page], result(row), result(row),
+    result(page), result(row), result("null"), [200, row],
+  );
+  const events = db.tables<Module>("a").t;
+  const want = { at: new Date(micros), edits: [new Date("2030-01-31T12:00Z")], photo: Uint8Array.of(251, 255), text: micros };
+  const event = (await events.get(new Date(0)))!;
+  assert.deepEqual(event, want);
+  await events.put(event);
+  assert.ok(sent[2]!.includes(row), sent[2]);
+
+  assert.deepEqual(await events.getMany([new Date(0), event.at]), [undefined, want]);
+  assert.ok(sent[3]!.includes(`["${micros}"]`), sent[3]);
+  assert.deepEqual((await events.list()).records, [want]);
+  assert.deepEqual((await events.scan().next()).value, want);
+  assert.deepEqual(await events.update(event.at, {}), want);
+  assert.deepEqual(await db.tables<Module>("a").t.replaceFields(event.at, {}), want);
+  assert.deepEqual(await db.view(async (view) => (await view.table(events).scan().next()).value), want);
+  assert.deepEqual(await db.transact((tx) => tx.table(events).get(event.at)), want);
+
+  event.at.setUTCFullYear(2031);
+  await events.put(event);
+  assert.match(sent.at(-1)!, /"at":"2031-01-31T12:00:00.123Z"/);
+  event.at.setTime(NaN);
+  await assert.rejects(events.put(event), /invalid Date/);
+  assert.equal((await db.table("a:t").get(1))!.at, micros);
+});
+
+test("a declared table follows a deploy", async (t) => {
+  const old: Answer = [200, '{"text":"2030-01-31T12:00:00Z","gone":1}'];
+  const added: Answer = [200, `{"at":"${micros}"}`];
+  const first: Answer = [200, '{"fields":["text:string"]}'];
+  const { db, sent } = await connect(t, old, first, old, added, described, old, old, [200, '{"fields":["text:time"]}']);
+  const get = async () => (await db.tables<Module>("a").t.get(new Date(0)))!;
+
+  // A field that is not declared is asked for only once.
+  await get();
+  await get();
+  assert.ok((await get()).at instanceof Date);
+  assert.equal(typeof (await get()).text, "string");
+
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => now() + 11_000);
+  assert.equal(typeof (await get()).text, "object");
+  assert.equal(sent.length, 8);
+});
+
+test("an update has taken effect even if the description fails", async (t) => {
+  const { db } = await connect(t, result(row), failure(403, "permission_denied"));
+  await assert.rejects(db.tables<Module>("a").t.update(new Date(0), {}), { outcome: "applied" });
+});

@@ -77,7 +77,10 @@ type Bounded<Values> = Values extends readonly [...infer Rest, infer Last]
   ? ((Rest extends [] ? { equal?: readonly [] } : { equal: Readonly<Rest> }) & Bounds<NonNullable<Last>>) | Bounded<Rest>
   : never;
 
-type Selection<Values> = Bounded<Values> | ({ equal?: Prefixes<Values> | undefined } & Bounds<never>);
+/** No value has this type. The compiler names it in the error for a wrong bound. */
+type TypeOfTheFieldAfterEqual = { readonly noBound: never };
+
+type Selection<Values> = Bounded<Values> | ({ equal?: Prefixes<Values> | undefined } & Bounds<TypeOfTheFieldAfterEqual>);
 
 /** The TableTypes of a table with the fields F, the key K and the indexes X. */
 export interface Declared<Name, F, K, X> {

@@ -3,7 +3,7 @@
 
 export { Decimal } from "./decimal.js";
 export { FunctionError, Refusal } from "./errors.js";
-export { json, type FieldType } from "./fields.js";
+export { json, type Declared, type FieldType } from "./fields.js";
 export { migration, procedure, pure, readOnly, readWrite, schedule, trigger, view } from "./functions.js";
 export type { Change } from "./change.js";
 export type { AppOptions, Definition, Options, ProcedureOptions, ViewOptions } from "./definition.js";
