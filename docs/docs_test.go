@@ -82,11 +82,12 @@ func TestManualIsShort(t *testing.T) {
 	size := 0
 	for _, p := range pages(t) {
 		generated := p.name == "docs/reference/flags.md" || p.name == "docs/reference/metrics.md"
-		if strings.HasPrefix(p.name, "docs/") && !generated {
+		specification := p.name == "docs/internals/format.md" || p.name == "docs/reference/abi.md"
+		if strings.HasPrefix(p.name, "docs/") && !generated && !specification {
 			size += len(p.text)
 		}
 	}
-	require.LessOrEqual(t, size, 350_000, "move details to doc comments, help texts or error messages")
+	require.LessOrEqual(t, size, 330_000, "move details to doc comments, help texts or error messages")
 }
 
 var link = regexp.MustCompile(`\]\(([^)#\s]*)(#[^)\s]*)?\)`)
