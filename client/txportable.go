@@ -158,8 +158,11 @@ func (p portableTx) AdmitArrayIndex(table, warning string, log bool) error {
 	return nil
 }
 
-// AdmitAppsFormat returns an error unless all nodes know colocated tables and required fields.
-func (p portableTx) AdmitAppsFormat(table string) error {
+// AdmitFormat returns an error unless all nodes know colocated tables and required fields, or schemas.
+func (p portableTx) AdmitFormat(table string, hasSchema bool) error {
+	if hasSchema {
+		return p.db.needVersion(p.tx.ctx, version.Schemas, "declaring the fields of "+table)
+	}
 	return p.db.needVersion(p.tx.ctx, version.Apps, "defining "+table+" as colocated or with required fields")
 }
 

@@ -87,6 +87,7 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	for _, missing := range sample.Missing {
 		field := missing.Field
 		declared := slices.ContainsFunc(spec.Fields(), func(f tables.Field) bool { return f.Name == field })
+		declared = declared || spec.Schema.Column(field) != nil
 		if declared || regexp.MustCompile(`\bvalue\.`+regexp.QuoteMeta(field)+`($|[^\w\pL])`).MatchString(d.Where) {
 			continue // a field that is declared, or written as value.NAME, may be absent
 		}

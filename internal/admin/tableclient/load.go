@@ -67,7 +67,7 @@ type Loader struct {
 	table  *tables.Table
 	spec   tables.Spec
 	names  []string // of spec
-	ofApp  bool     // the table belongs to an app, so its records get the declared names
+	ofApp  bool     // the table belongs to an app or has a schema, so its records get the declared names
 	unique bool     // the table has a unique index
 	write  func(*tables.Table, txn.Tx, *tables.Row) error
 	queue  chan *Record
@@ -105,7 +105,7 @@ func NewLoader(
 		table:     t,
 		spec:      spec,
 		names:     spec.Names(),
-		ofApp:     ofApp,
+		ofApp:     ofApp || spec.Schema != nil,
 		unique:    slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique }),
 		write:     write,
 		queue:     make(chan *Record, loadRecords),

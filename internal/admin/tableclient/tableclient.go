@@ -140,6 +140,9 @@ func Declare(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Ta
 	if err == nil && s.Colocated && !before.Colocated {
 		return nil, t.Errorf(tables.ErrMismatch, "it exists, and is not colocated")
 	}
+	if err == nil && s.Schema != nil && !slices.Equal(s.Schema, before.Schema) {
+		return nil, t.Errorf(tables.ErrMismatch, "it exists with other fields, which only the deploy of an app changes")
+	}
 	if warnings, err = Define(ctx, db, run, t, s); err != nil || len(s.Required) == 0 {
 		return warnings, err
 	}

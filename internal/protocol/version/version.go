@@ -105,6 +105,8 @@ const (
 	InlinePayloads = Bundles
 	// Cancels adds the messages that cancel later calls.
 	Cancels = Bundles
+	// Schemas adds tables that declare all their fields, and the migrations of apps.
+	Schemas = Bundles
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster

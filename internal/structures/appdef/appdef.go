@@ -6,6 +6,7 @@ package appdef
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/locuskv/locus/internal/structures/tables"
 )
@@ -16,17 +17,27 @@ type App struct {
 	Queues    []string   `json:"queues,omitempty"`
 	Counters  []string   `json:"counters,omitempty"`
 	Functions []Function `json:"functions"` // every function of the module
+	// Migrations are in the order in which they run.
+	Migrations []Migration `json:"migrations,omitempty"`
 }
 
 // Table defines a table.
 type Table struct {
-	Name string         `json:"name"`
-	Key  []tables.Field `json:"key"`
+	Name string `json:"name"`
+	// Fields gives the key and the indexes their types. Without it, they have their own, and records have any fields.
+	Fields tables.Schema  `json:"fields,omitempty"`
+	Key    []tables.Field `json:"key"`
 	// Partition is the name of the first field of the key, or empty for a table in the reserved partition.
 	Partition string         `json:"partition,omitempty"`
 	Indexes   []tables.Index `json:"indexes,omitempty"`
 	Required  []string       `json:"required,omitempty"`
 	TTL       string         `json:"ttl,omitempty"`
+}
+
+// Migration names a procedure that is called once for each row of a table, with the row's key as its home.
+type Migration struct {
+	Name  string `json:"name"`
+	Table string `json:"table"`
 }
 
 // Function says where and when a function runs.
@@ -40,7 +51,7 @@ type Function struct {
 	// Shared names the tables and counters that a confined function may access outside its partition.
 	Shared []string `json:"shared,omitempty"`
 	// Internal says that only the app's own functions and its administrators may call the function. Parse sets it for
-	// triggers and schedules.
+	// triggers, schedules and migrations.
 	Internal bool `json:"internal,omitempty"`
 	// Trigger names the table for whose changes the function is called, with their previous values.
 	Trigger string `json:"trigger,omitempty"`
@@ -52,11 +63,10 @@ type Function struct {
 
 // Spec returns the definition that package tables stores.
 func (t Table) Spec() tables.Spec {
-	s := tables.Spec{Key: t.Key, Required: t.Required, TTL: t.TTL, Protected: true, Colocated: t.Partition == ""}
-	for _, x := range t.Indexes {
-		s.Indexes = append(s.Indexes, x.WithKeyTypes(t.Key))
+	return tables.Spec{
+		Schema: t.Fields, Key: t.Key, Indexes: t.Indexes, Required: t.Required, TTL: t.TTL,
+		Protected: true, Colocated: t.Partition == "",
 	}
-	return s
 }
 
 // Table returns the table with a name, or nil.
@@ -77,6 +87,11 @@ func (a *App) Function(name string) *Function {
 		}
 	}
 	return nil
+}
+
+// Migrates reports whether a function is a migration.
+func (a *App) Migrates(function string) bool {
+	return slices.ContainsFunc(a.Migrations, func(m Migration) bool { return m.Name == function })
 }
 
 // Confined reports whether the function can access only its partition, the app's queues, and what it shares.

@@ -84,8 +84,11 @@ func (a *App) check() (err error) {
 		err = cmp.Or(err, within(kind, name, fault))
 	}
 
-	for _, t := range a.Tables {
-		declare("table", t.Name, t.check())
+	for i, t := range a.Tables {
+		declare("table", t.Name, a.Tables[i].complete())
+	}
+	for _, m := range a.Migrations {
+		declare("migration", m.Name, a.checkMigration(m))
 	}
 	for _, name := range a.Queues {
 		declare("queue", name, nil)
@@ -99,7 +102,29 @@ func (a *App) check() (err error) {
 	return err
 }
 
-func (t Table) check() error {
+func (a *App) checkMigration(m Migration) error {
+	f := a.Function(m.Name)
+	switch {
+	case a.Table(m.Table) == nil:
+		return fmt.Errorf("the app has no table %q", m.Table)
+	case f == nil || f.Trigger != "" || f.Schedule != "":
+		return errors.New("the app has no such procedure")
+	}
+	return nil
+}
+
+// complete checks a table, and gives the fields of its key and indexes their types.
+func (t *Table) complete() error {
+	spec, err := t.Spec().WithTypes()
+	if err != nil {
+		return errors.New(strings.TrimPrefix(err.Error(), tables.ErrInvalid.Error()+": "))
+	}
+	t.Key = spec.Key
+	t.Indexes = spec.Indexes
+	if t.Fields != nil && len(t.Required) > 0 {
+		return errors.New(`required: a table with fields requires those whose types have no "?"`)
+	}
+
 	for i, f := range t.Key {
 		if slices.Contains(t.Key[:i], f) {
 			return fmt.Errorf("key: the field %q is given twice", f.Name)
@@ -111,7 +136,6 @@ func (t Table) check() error {
 
 	// Package tables makes the other checks. It needs a handle, whose made-up name is then cut from the message.
 	handle, _ := tables.Open("app:table") // the name is valid
-	spec := t.Spec()
 	if err := cmp.Or(handle.Validate(spec), handle.ValidateNew(spec.Fields())); err != nil {
 		prefix := handle.Errorf(tables.ErrInvalid, "").Error()
 		return errors.New(strings.TrimPrefix(err.Error(), prefix))
@@ -121,7 +145,7 @@ func (t Table) check() error {
 
 // complete checks a function, and sets the fields that follow from others.
 func (a *App) complete(f *Function) (err error) {
-	automatic := f.Trigger != "" || f.Schedule != ""
+	automatic := f.Trigger != "" || f.Schedule != "" || a.Migrates(f.Name)
 	f.Internal = f.Internal || automatic
 
 	for _, name := range f.Shared {
@@ -142,7 +166,7 @@ func (a *App) complete(f *Function) (err error) {
 	case len(f.Shared) > 0 && !f.Confined():
 		return errors.New("shared: the function is not confined to a partition, so it can access the whole app")
 	case p.Name != "" && automatic:
-		return errors.New("partition: a trigger or a schedule cannot have one")
+		return errors.New("partition: a trigger, a schedule or a migration cannot have one")
 	case p.Array || p.Missing != tables.Zero:
 		return fmt.Errorf("partition: the field %q cannot be optional or an array", p.Name)
 	case p.Name != "" && p.Type == "":

@@ -37,11 +37,10 @@ func (t *Table) UniqueValues(s Spec, record []byte) (values []string) {
 	return values
 }
 
-// Adapt converts the fields of the key and of the indexes in a compact record to their declared types. It is for
-// records from files without types, where "7" may mean 7. It changes neither a valid value nor one that it cannot
-// convert.
+// Adapt converts the fields of a compact record to their declared types. It is for records from files without types,
+// where "7" may mean 7. It changes neither a valid value nor one that it cannot convert.
 func (s Spec) Adapt(record []byte) []byte {
-	for _, f := range s.Fields() {
+	for _, f := range s.TypedFields() {
 		at, _ := lookup(record, f.Name)
 
 		// A cell of a CSV file has an array as a string that contains its JSON.

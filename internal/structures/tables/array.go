@@ -21,7 +21,7 @@ const ArrayWarning = "while the table has an index on an array, Go programs, Go 
 // not support.
 type admitter interface {
 	AdmitArrayIndex(table, warning string, log bool) error
-	AdmitAppsFormat(table string) error
+	AdmitFormat(table string, hasSchema bool) error
 }
 
 // ArrayField returns the position of the array among the fields of the index, or -1 if there is none. An index on an

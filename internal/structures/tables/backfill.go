@@ -64,7 +64,7 @@ func (t *Table) announce(tx txn.Tx, x Index) (int64, error) {
 			return 0, t.Errorf(ErrIndexNotReady,
 				"the index %q is being dropped; drop it again to finish that first", x.Name)
 		}
-		return existing.id, t.match(existing, &x)
+		return existing.id, s.match(existing, &x)
 	}
 
 	spec := s.spec

@@ -14,10 +14,11 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// A definition has appsFormat only while it uses a feature that came with apps. Earlier releases refuse it then.
+// A definition has the lowest format that includes the features that it uses. Earlier releases refuse a later format.
 const (
-	firstFormat = 1
-	appsFormat  = 2
+	firstFormat  = 1
+	appsFormat   = 2
+	schemaFormat = 3
 )
 
 // stored is the record of a definition. It is written rarely, because each write conflicts with all transactions that
@@ -33,12 +34,16 @@ type stored struct {
 	Dropping  bool          `json:"dropping,omitempty"` // the records of a partitioned table are being deleted
 	addsArray bool          // this edit adds an index on an array
 
-	// The other fields need appsFormat.
+	// These fields need appsFormat.
 	Required  []string `json:"required,omitempty"`
 	Unchecked []string `json:"unchecked,omitempty"` // fields that are becoming required
 	Colocated bool     `json:"colocated,omitempty"`
 	Moving    bool     `json:"moving,omitempty"`
 	Boundary  []byte   `json:"boundary,omitempty"` // the lowest primary key that has been moved
+
+	// These fields need schemaFormat.
+	Schema          Schema `json:"fields,omitempty"`
+	SchemaUnchecked bool   `json:"fields_unchecked,omitempty"`
 }
 
 type storedIndex struct {
@@ -76,7 +81,7 @@ type definition struct {
 	stored
 	raw        []byte
 	spec       Spec
-	names      []string // of spec
+	names      []string // Spec.constrainedNames
 	primary    Index    // has the fields of the primary key
 	rows       area
 	defaultTTL time.Duration
@@ -130,7 +135,7 @@ func (t *Table) parseAnew(raw []byte) *definition {
 	d := &definition{raw: raw}
 	err := json.Unmarshal(raw, &d.stored)
 	key, ok := parseShape(d.Key)
-	if err != nil || !ok || d.Format != firstFormat && d.Format != appsFormat {
+	if err != nil || !ok || d.Format < firstFormat || d.Format > schemaFormat {
 		return nil
 	}
 	if d.defaultTTL, err = parseTTL(d.TTL); err != nil {
@@ -138,7 +143,7 @@ func (t *Table) parseAnew(raw []byte) *definition {
 	}
 	d.spec = Spec{
 		Key: key.Fields, TTL: d.TTL, Protected: d.Protected, Opaque: d.Opaque, Required: d.Required,
-		Colocated: d.Colocated, Moving: d.Moving, boundary: d.Boundary,
+		Colocated: d.Colocated, Moving: d.Moving, boundary: d.Boundary, Schema: d.Schema, Unchecked: d.SchemaUnchecked,
 	}
 	d.primary = Index{Fields: key.Fields}
 	d.rows = t.recordsIn(d.spec)
@@ -160,7 +165,7 @@ func (t *Table) parseAnew(raw []byte) *definition {
 			d.live = append(d.live, x)
 		}
 	}
-	d.names = d.spec.Names()
+	d.names = d.spec.constrainedNames()
 	return d
 }
 
@@ -236,9 +241,13 @@ func (t *Table) store(tx txn.Tx, s *stored) error {
 	if s.Colocated || s.Moving || len(s.Required)+len(s.Unchecked) > 0 {
 		s.Format = appsFormat
 	}
+	if s.Schema != nil {
+		s.Format = schemaFormat
+	}
+
 	raw, err := json.Marshal(s)
-	if client, ok := tx.(admitter); ok && err == nil && s.Format == appsFormat && before != appsFormat {
-		err = client.AdmitAppsFormat(t.name)
+	if client, ok := tx.(admitter); ok && err == nil && s.Format > max(before, firstFormat) {
+		err = client.AdmitFormat(t.name, s.Format == schemaFormat)
 	}
 	if client, ok := tx.(admitter); ok && err == nil && s.addsArray {
 		err = client.AdmitArrayIndex(t.name, ArrayWarning, t.mapping != nil) // other callers show Warnings
@@ -285,6 +294,8 @@ func (t *Table) Create(tx txn.Tx, s Spec) error {
 		return t.Errorf(ErrInvalid, "the keyspace %s has records, so the table must be created unprotected, and be repaired first", t.keyspace)
 	}
 	created := &stored{Key: shapeOf(s.Key), TTL: s.TTL, Protected: s.Protected, Opaque: s.Opaque, Colocated: s.Colocated}
+	created.Schema = s.Schema
+	created.SchemaUnchecked = s.Schema != nil && state != Ready
 	if state == Ready {
 		created.Required = s.Required
 	}
@@ -326,7 +337,7 @@ func (t *Table) reconcile(tx txn.Tx, s Spec) error {
 	next := d.edit()
 	changed := next.markOpaque(s.Opaque, s.Key)
 	for _, x := range d.live {
-		if err := t.match(x, findIndex(s.Indexes, x.Name)); err != nil {
+		if err := (scope{Table: t, definition: d}).match(x, findIndex(s.Indexes, x.Name)); err != nil {
 			return err
 		}
 		changed = next.markOpaque(s.Opaque, x.Fields) || changed
@@ -338,11 +349,14 @@ func (t *Table) reconcile(tx txn.Tx, s Spec) error {
 }
 
 // match returns ErrMismatch if a stored index differs from its declaration, which may be nil.
-func (t *Table) match(x *index, declared *Index) error {
-	if declared != nil && declared.Shape() != x.Shape() {
-		return t.Errorf(ErrMismatch, "the index %q is %s, but this program declares %s", x.Name, x.Shape(), declared.Shape())
+func (s scope) match(x *index, declared *Index) error {
+	if declared == nil || declared.Shape() == x.Shape() {
+		return nil
 	}
-	return nil
+	if s.Schema != nil && x.Resembles(*declared) { // the schema says which fields can be missing
+		return nil
+	}
+	return s.Errorf(ErrMismatch, "the index %q is %s, but this program declares %s", x.Name, x.Shape(), declared.Shape())
 }
 
 // Alter lets change set the TTL and Protected of the definition. A table with a TTL always keeps one, because some of its

@@ -13,7 +13,14 @@ func (t *Table) DropIndex(ctx context.Context, run Runner, name string) error {
 	return t.dropIndexIf(ctx, run, name, func(*index) bool { return true })
 }
 
-func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwanted func(*index) bool) error {
+// StopIndex is the quick part of DropIndex, which leaves the entries in place.
+func (t *Table) StopIndex(ctx context.Context, run Runner, name string) error {
+	_, err := t.stopIndexIf(ctx, run, name, func(*index) bool { return true })
+	return err
+}
+
+// stopIndexIf returns the index if it is being dropped, and otherwise nil.
+func (t *Table) stopIndexIf(ctx context.Context, run Runner, name string, unwanted func(*index) bool) (*index, error) {
 	var x *index
 	err := run.Transact(ctx, func(tx txn.Tx) error {
 		d, err := t.load(tx)
@@ -33,9 +40,14 @@ func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwant
 		next.find(name).State = Dropping
 		return t.store(tx, next)
 	})
-	if err == nil {
-		err = t.refreshCopies(ctx, run)
+	if err != nil {
+		return nil, err
 	}
+	return x, t.refreshCopies(ctx, run)
+}
+
+func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwanted func(*index) bool) error {
+	x, err := t.stopIndexIf(ctx, run, name, unwanted)
 	if err != nil || x == nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/locuskv/locus/txn"
@@ -66,5 +67,5 @@ func (s scope) restorable(key, value []byte, expires time.Time) (*Row, error) {
 	if _, err := s.entriesOf(r, s.live); err != nil {
 		return nil, s.Errorf(ErrInvalid, "%w", err)
 	}
-	return r, s.checkRequired(nil, r)
+	return r, cmp.Or(s.checkRequired(nil, r), s.schemaError(r, nil))
 }

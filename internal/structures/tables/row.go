@@ -30,7 +30,7 @@ func (r *Row) Key() tuple.Tuple { return unpacked(r.key) }
 // Compare compares a field of a row that was read with a JSON value, as an index would. ok is false unless the table
 // declares the field, and both values have its type.
 func (r *Row) Compare(name string, value []byte) (order int, ok bool) {
-	fields := r.spec.Fields()
+	fields := r.spec.TypedFields()
 	i := slices.IndexFunc(fields, func(f Field) bool { return f.Name == name && !f.Array })
 	at, err := lookup(bytes.TrimSpace(r.JSON), name)
 	if i < 0 || err != nil || at.raw == nil {

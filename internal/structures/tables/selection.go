@@ -55,8 +55,8 @@ func (t *Table) SpecBy(get func(keyspace string, key []byte) ([]byte, bool, erro
 	return specOf(t.parse(raw))
 }
 
-// TypesOf returns the types of the fields of a table's key and its ready indexes, by their names. It leaves out arrays
-// and opaque fields, and returns nil if there is no such table. get is as in txn.Reader.
+// TypesOf returns the types of the fields of a table's key, its ready indexes and its checked schema, by their names.
+// It leaves out arrays and opaque fields, and returns nil if there is no such table. get is as in txn.Reader.
 func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, error)) (map[string]string, error) {
 	t, err := Open(name)
 	if err != nil { // no table can have this name
@@ -67,8 +67,13 @@ func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, e
 		return nil, err
 	}
 
+	known := Index{Fields: spec.Key, State: Ready}
+	if !spec.Unchecked {
+		known.Fields = slices.Concat(spec.Schema.Fields(), spec.Key)
+	}
+
 	types := map[string]string{}
-	for _, x := range append([]Index{{Fields: spec.Key, State: Ready}}, spec.Indexes...) {
+	for _, x := range append([]Index{known}, spec.Indexes...) {
 		for _, f := range x.Fields {
 			if x.State == Ready && !f.Array && !slices.Contains(spec.Opaque, f.Name) {
 				types[f.Name] = f.Type

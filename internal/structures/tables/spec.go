@@ -18,6 +18,10 @@ const MaxIndexes = 16
 
 // Spec is a table's definition as users write and see it.
 type Spec struct {
+	Schema Schema `json:"fields,omitempty"`
+	// Unchecked is set by Describe while stored records may break the schema, which writes obey already.
+	Unchecked bool `json:"unchecked,omitempty"`
+
 	Key     []Field `json:"key"`
 	Indexes []Index `json:"indexes,omitempty"`
 	// TTL is the time to live that each write gives a record by default, or PerRecord. Empty: records cannot expire.
@@ -45,6 +49,17 @@ func (s Spec) Fields() []Field {
 			if !slices.Contains(fields, f) {
 				fields = append(fields, f)
 			}
+		}
+	}
+	return fields
+}
+
+// TypedFields is Fields, followed by the other fields whose types the schema declares.
+func (s Spec) TypedFields() []Field {
+	fields := s.Fields()
+	for _, f := range s.Schema.Fields() {
+		if !slices.ContainsFunc(fields, func(g Field) bool { return g.Name == f.Name }) {
+			fields = append(fields, f)
 		}
 	}
 	return fields
@@ -142,8 +157,31 @@ func ParseSpec(text []byte) (Spec, error) {
 	if decoder.More() {
 		return s, fmt.Errorf("%w: the definition is followed by more text", ErrInvalid)
 	}
+	return s.WithTypes()
+}
+
+// WithTypes returns a declaration in which the fields of the key and the indexes have their types, from the schema or
+// else from the key. It fails if they disagree with the schema.
+func (s Spec) WithTypes() (Spec, error) {
+	s.Key = s.Schema.typed(s.Key)
+	s.Indexes = slices.Clone(s.Indexes)
 	for i, x := range s.Indexes {
+		typed := s.Schema.typed(x.Fields)
+		for j, f := range typed {
+			// An index treats each field as optional, so that it remains valid when the schema changes that.
+			if f != x.Fields[j] && !f.Array && !slices.Contains(s.Key, f) {
+				typed[j].Missing = Null
+			}
+		}
+		x.Fields = typed
 		s.Indexes[i] = x.WithKeyTypes(s.Key)
+	}
+
+	if s.Schema == nil {
+		return s, nil
+	}
+	if err := s.Schema.validateFor(s); err != nil {
+		return s, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	return s, nil
 }
@@ -248,6 +286,15 @@ func (x *Index) Shape() string {
 		s += " sparse"
 	}
 	return s
+}
+
+// Resembles reports whether two indexes differ at most in their names, and in how they list missing fields.
+func (x *Index) Resembles(y Index) bool {
+	alike := func(f, g Field) bool {
+		f.Missing = g.Missing
+		return f == g
+	}
+	return x.Unique == y.Unique && x.Sparse == y.Sparse && slices.EqualFunc(x.Fields, y.Fields, alike)
 }
 
 var missingShapes = [...]string{Zero: "", Null: " pointer", NullByParent: " nullable"}

@@ -21,6 +21,15 @@ type miscased struct {
 
 // Names returns the names of all fields that the definition mentions. It may repeat some.
 func (s Spec) Names() []string {
+	names := s.constrainedNames()
+	for _, c := range s.Schema {
+		names = append(names, c.Name)
+	}
+	return names
+}
+
+// constrainedNames is Names without the fields that only the schema mentions.
+func (s Spec) constrainedNames() []string {
 	names := slices.Clone(s.Required)
 	for _, f := range s.Fields() {
 		names = append(names, f.Name)

@@ -197,9 +197,13 @@ func (f Field) decode(raw []byte) (v any, err error) {
 		}
 	}
 	if v == nil || err != nil {
-		return nil, fmt.Errorf("the field %q must be %s, but is %s", f.Name, expected[f.Type], clip(raw))
+		return nil, f.mistyped(raw)
 	}
 	return v, nil
+}
+
+func (f Field) mistyped(raw []byte) error {
+	return fmt.Errorf("the field %q must be %s, but is %s", f.Name, expected[f.Type], clip(raw))
 }
 
 func unmarshal[T any](raw []byte) (v T, err error) {

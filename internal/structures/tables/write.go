@@ -168,6 +168,9 @@ func (w *writer) finish(old, r *Row) error {
 	if err := w.respell(r); err != nil {
 		return err
 	}
+	if err := w.checkSchema(old, r); err != nil {
+		return err
+	}
 	undolog.Of(w.tx).Note(w.keyspace, w.key, w.before)
 	if err := w.replace(w.tx, old, r, w.expiry); err != nil || w.missingCopy == nil || len(w.missingCopy) > maxKeyBytes {
 		return err

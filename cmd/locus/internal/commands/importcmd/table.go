@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/files/dump"
+	"github.com/locuskv/locus/cmd/locus/internal/files/importer"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -103,14 +104,7 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		return err
 	}
 	w.Resume = resume
-	for _, f := range w.Spec().Fields() {
-		if !f.Array && (f.Type == "integer" || f.Type == "float64" || f.Type == "float32") {
-			l.reading.Numeric = append(l.reading.Numeric, f.Name)
-		}
-		if f.Type == "string" {
-			l.reading.Strings = append(l.reading.Strings, f.Name)
-		}
-	}
+	declareColumns(&l.reading, w.Spec())
 	if err := errors.Join(copyToTable(ctx, env, l, w), w.Close()); err != nil {
 		if l.records > 0 { // a note is also printed after a signal
 			l.progress.Note("the import is incomplete, and records are not written in the order of the input: repeat all of it with --resume")
@@ -119,7 +113,7 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	}
 	sum.Refused, sum.Expired = sum.Refused+l.counts.unfit, l.counts.expired
 	dropped := ImportedJSON{Expired: sum.Expired, Lost: l.counts.lost}
-	for _, line := range slices.Concat(l.columns.Mixed(), dropped.notes(), spellingNotes(w.Spellings())) {
+	for _, line := range slices.Concat(l.columns.Mixed(), dropped.notes(), spellingNotes(w)) {
 		l.progress.Note(line)
 	}
 	if sum.Records > 0 {
@@ -146,8 +140,30 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	return err
 }
 
+// declareColumns tells the reader of a file without types, such as CSV, what a table declares.
+func declareColumns(o *importer.Options, spec tables.Spec) {
+	for _, f := range spec.TypedFields() {
+		if !f.Array && (f.Type == "integer" || f.Type == "float64" || f.Type == "float32") {
+			o.Numeric = append(o.Numeric, f.Name)
+		}
+		if f.Type == "string" {
+			o.Strings = append(o.Strings, f.Name)
+		}
+	}
+
+	for _, c := range spec.Schema {
+		if c.Type == "string" && !c.Array && !c.Optional {
+			o.Required = append(o.Required, c.Name)
+		}
+		if c.Type == tables.AnyJSON {
+			o.JSON = append(o.JSON, c.Name)
+		}
+	}
+}
+
 // spellingNotes describes the names that records have had in another case than the table declares.
-func spellingNotes(spellings map[string]string, corrected bool) (notes []string) {
+func spellingNotes(w *tableclient.Loader) (notes []string) {
+	spellings, corrected := w.Spellings()
 	format := "warning: the table declares %[2]q, but the records have %[1]q, which is another field to most programs"
 	if corrected {
 		format = "%q is stored as %q, which the app declares"
@@ -158,7 +174,7 @@ func spellingNotes(spellings map[string]string, corrected bool) (notes []string)
 	slices.Sort(notes)
 
 	// Locus does not know the names that only an app's types have.
-	if corrected && notes != nil {
+	if corrected && notes != nil && w.Spec().Schema == nil {
 		notes = append(notes, "warning: other fields keep their spelling, which must be that of the app's code")
 	}
 	return notes

@@ -115,6 +115,9 @@ func settings(s tables.Spec) string {
 	} else if s.Colocated {
 		all += ", colocated"
 	}
+	if s.Schema != nil {
+		all += ", fields " + text(fmt.Sprint(s.Schema))
+	}
 	if len(s.Required) > 0 {
 		all += ", requires " + text(strings.Join(s.Required, ","))
 	}

@@ -195,6 +195,8 @@ func (t *table) open(s Source, o Options) (recordReader, error) {
 		if !c.typed && slices.ContainsFunc(o.Strings, isColumn) {
 			c.kind, c.why = Text, ""
 		}
+		c.required = slices.ContainsFunc(o.Required, isColumn)
+		c.hasJSON = !c.typed && slices.ContainsFunc(o.JSON, isColumn)
 	}
 	t.rows.strict = !t.previewed && !t.quotesNamed && t.dialect.separator == '\t'
 	t.in = in

@@ -45,6 +45,9 @@ func (t *table) isOmitted(i int, text []byte) bool { return t.isEmpty(text) && !
 
 // isKept says whether a field of the row is imported as a string, although it is empty or has only spaces.
 func (t *table) isKept(i int) bool {
+	if i < len(t.columns) && t.columns[i].required {
+		return !t.rows.row[i].null && len(bytes.Trim(t.rows.cell(i), " ")) == 0
+	}
 	if !t.emptyStrings || i >= len(t.columns) || t.columns[i].typed && t.columns[i].kind != Text {
 		return false
 	}

@@ -33,6 +33,10 @@ type Options struct {
 	// Strings names the columns, in any case, whose values the caller converts to strings. They are text unless Types
 	// has them, because a number does not keep a spelling such as 21,75.
 	Strings []string
+	// Required names those of the Strings that cannot be null, so that an empty field is the empty string.
+	Required []string
+	// JSON names the columns, in any case, whose texts are taken as they are if they are JSON objects or arrays.
+	JSON []string
 	// Text keeps every value of a table as text, and makes text of the numbers and booleans in other formats.
 	Text bool
 	// Columns, if not nil, is shared by the files of one import, so that a column has one type in all of them.

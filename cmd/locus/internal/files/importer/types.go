@@ -3,6 +3,7 @@ package importer
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -31,6 +32,8 @@ type column struct {
 	asWritten bool
 	// ambiguous says that a value such as 45.000 is an error, because the caller would take it for 45.
 	ambiguous bool
+	// required and hasJSON say that the column is among Options.Required and Options.JSON.
+	required, hasJSON bool
 	// why explains why a column with numbers is text, or how its numbers were read.
 	why string
 	// missing is the first record without a value in this column, as the first pass found it. It has no Value.
@@ -342,6 +345,8 @@ func (c *column) appendValue(dst, text []byte) ([]byte, error) {
 	case c.ambiguous && readNumeral(bytes.TrimSpace(text)).notation&pointEither != 0:
 		return dst, fmt.Errorf("field %q can be read in two ways: %s with --types %s, %s with --types %s",
 			c.name, text, shellWord(c.name+"=number"), bytes.ReplaceAll(text, []byte("."), nil), shellWord(c.name+"=comma"))
+	case c.hasJSON && bytes.IndexAny(text, "{[") == 0 && json.Valid(text):
+		return append(dst, text...), nil
 	case c.kind == Text:
 		return output.AppendText(dst, text), nil
 	case c.kind == Bool:
