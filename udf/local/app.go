@@ -110,7 +110,8 @@ func (a *App) run(ctx context.Context, o Options) (*Report, error) {
 	return Run(ctx, a.module, o)
 }
 
-// Step runs one of ".put TABLE RECORD...", ".rows TABLE", ".jobs QUEUE", ".advance DURATION" and ".reset".
+// Step runs one of ".put TABLE RECORD...", ".rows TABLE", ".jobs QUEUE", ".advance DURATION",
+// ".migrate MIGRATION RECORD..." and ".reset".
 func (a *App) Step(ctx context.Context, step string, args ...string) (r *Report, err error) {
 	r = &Report{Codec: udf.CodecJSON}
 	all := strings.Join(args, " ")
@@ -131,11 +132,14 @@ func (a *App) Step(ctx context.Context, step string, args ...string) (r *Report,
 		d, err := duration.Parse(all)
 		dueErr := a.advance(ctx, d, r) // after an error d is 0, so this makes only the calls that are already due
 		return r, cmp.Or(err, dueErr)
+	case step == ".migrate" && len(args) > 0 && a.definition.Migrates(args[0]):
+		err = a.migrate(ctx, args[0], args[1:], r)
 	case step == ".reset" && all == "":
 		err = a.reset()
 	default:
-		err = fmt.Errorf("the steps are .put TABLE RECORD..., .rows TABLE, .jobs QUEUE, .advance DURATION and .reset; "+
-			"the tables are %q, and the queues %q", slices.Sorted(maps.Keys(a.tables)), a.definition.Queues)
+		err = fmt.Errorf("the steps are .put TABLE RECORD..., .rows TABLE, .jobs QUEUE, .advance DURATION, "+
+			".migrate MIGRATION RECORD... and .reset; the tables are %q, and the queues %q",
+			slices.Sorted(maps.Keys(a.tables)), a.definition.Queues)
 	}
 	return r, err
 }

@@ -39,6 +39,8 @@ type Record struct {
 	// Held names the triggers and schedules that deploys have paused. A deploy resumes only these.
 	Held     []string `json:"held,omitempty"`
 	Counters []string `json:"counters,omitempty"` // the counters that were declared and have not been pruned
+	// History has the fingerprints of the definitions that led to the present one, which is the last.
+	History []string `json:"history,omitempty"`
 }
 
 // Read returns the record of an app, or an error that wraps ErrNoApp.

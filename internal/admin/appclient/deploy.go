@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/client"
@@ -30,9 +31,13 @@ type Module struct {
 
 // Options are the options of Deploy.
 type Options struct {
-	DryRun bool         // only make the plan
-	Prune  bool         // remove what the code does not declare
-	OnStep func(string) // is called before each step; it may be nil
+	DryRun   bool         // only make the plan, and read the rows that it concerns
+	Prune    bool         // remove what the code does not declare
+	Withdraw bool         // remove the functions and indexes that the code does not declare, as a rollback does
+	OnStep   func(string) // is called before each step; it may be nil
+	// OnMigration is called when a migration of about so many rows runs. It may be nil. The deploy then reports how many
+	// rows have been visited, and finally calls end.
+	OnMigration func(name string, rows int64) (report func(visited int64), end func())
 }
 
 // Plan describes a deploy in words for people. It has no steps if the app is up to date.
@@ -40,14 +45,25 @@ type Plan struct {
 	Steps    []string `json:"steps"`
 	Unused   []string `json:"unused,omitempty"` // what the code does not declare, and Options.Prune would remove
 	Warnings []string `json:"warnings,omitempty"`
+	// Rollback says that the app has had the definition of this code before its present one.
+	Rollback bool `json:"rollback,omitempty"`
+	// Findings and Obstacles are what a dry run has found in the rows. The deploy would fail at an obstacle.
+	Findings  []string `json:"findings,omitempty"`
+	Obstacles []string `json:"obstacles,omitempty"`
 }
 
 // The phases of a deploy, in their order.
 const (
-	adding     = iota // changes that the old code does not notice
+	checking   = iota // checks of the rows, for which migrations pause; a failure leaves all else as it was
+	skipping          // the records of migrations on new tables
+	adding            // changes that the old code does not notice
 	altering          // changes that the new code needs; they wait until no build of a unique index can fail
-	activating        // the switch of functions, triggers and schedules to the new code
-	enforcing         // constraints that the old code may violate
+	activating        // the switch of the functions to the new code
+	releasing         // the end of constraints that only the old code needs
+	switching         // the switch of triggers and schedules to the new code
+	enforcing         // constraints that the old code may violate, and the withdrawal of its functions
+	migrating         // the migrations, one after another
+	verifying         // steps that read all rows, or need the result of the migrations
 	pruning           // the removal of what the new code does not declare
 	phases            // the number of phases
 )
@@ -71,6 +87,11 @@ type deploy struct {
 	hash   string      // of module; Record.Hash is that of the recorded module
 	code   *appdef.App // what module declares
 	steps  [phases][]step
+
+	migrations []Migration                   // as the plan has found them
+	forecasts  []func(context.Context) error // the surveys of a dry run
+	paused     []string                      // the migrations that this deploy has paused, and not resumed
+	idle       atomic.Bool                   // the deploy only waits, so that another one may take its lease
 }
 
 // Deploy makes a module the code of an app, which it creates if necessary. If the definition is invalid or conflicts
@@ -90,6 +111,9 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 	absent, err := d.checkCluster(ctx)
 	if err == nil {
 		err = d.plan(ctx)
+	}
+	if err == nil && o.DryRun {
+		err = d.dryRun(ctx)
 	}
 	if err != nil || o.DryRun || len(d.Steps) == 0 {
 		return d.Plan, err
@@ -149,7 +173,12 @@ func (d *deploy) checkCluster(ctx context.Context) (absent []client.KeyspaceInfo
 	}
 
 	// A cluster version without apps and a missing grant take precedence over a problem with the keyspaces.
-	return absent, cmp.Or(gate.Refuse(version.Apps), CheckGrants(ctx, d.db, d.name), keyspaceErr)
+	needed := version.Apps
+	hasSchema := slices.ContainsFunc(d.code.Tables, func(t appdef.Table) bool { return t.Fields != nil })
+	if hasSchema || len(d.code.Migrations) > 0 {
+		needed = version.Schemas
+	}
+	return absent, cmp.Or(gate.Refuse(needed), CheckGrants(ctx, d.db, d.name), keyspaceErr)
 }
 
 // prepared reports whether a keyspace was created ahead of its app: it has placement rules, and is unprotected and
@@ -201,8 +230,11 @@ func (d *deploy) apply(ctx context.Context) error {
 	if err := d.plan(ctx); err != nil {
 		return err
 	}
-	if err := d.register(ctx, client.Inactive()); err != nil {
+	if err := d.runPhase(ctx, checking); err != nil {
 		return err
+	}
+	if err := d.register(ctx, client.Inactive()); err != nil {
+		return d.stoppedAt(adding, "store the module", err)
 	}
 
 	// If the record's module is not active, the new module replaces it at once, because the cluster does not keep a
@@ -215,21 +247,37 @@ func (d *deploy) apply(ctx context.Context) error {
 		d.Definition = d.module.Definition
 	}
 
-	for _, s := range slices.Concat(d.steps[:]...) {
-		if d.OnStep != nil {
-			d.OnStep(s.text)
-		}
-		err := d.save(ctx)
-		if err == nil {
-			err = s.do(ctx)
-		}
-		if err != nil {
-			return fmt.Errorf("the deploy has stopped at %q, and the next one continues there: %w", s.text, err)
+	for phase := checking + 1; phase < phases; phase++ {
+		if err := d.runPhase(ctx, phase); err != nil {
+			return err
 		}
 	}
 
 	d.Unfinished = false
-	return d.save(ctx)
+	d.forgetLater()
+	if err := d.save(ctx); err != nil {
+		return d.stoppedAt(phases, "record its end", err)
+	}
+	return nil
+}
+
+// runPhase runs the steps of a phase. Except during the checks, it saves the app's record before each.
+func (d *deploy) runPhase(ctx context.Context, phase int) (err error) {
+	for _, s := range d.steps[phase] {
+		if d.OnStep != nil {
+			d.OnStep(s.text)
+		}
+		if phase != checking {
+			err = d.save(ctx)
+		}
+		if err == nil {
+			err = s.do(ctx)
+		}
+		if err != nil {
+			return d.stoppedAt(phase, s.text, err)
+		}
+	}
+	return nil
 }
 
 // save writes the app's record. It fails if this deploy has lost the lease.

@@ -105,9 +105,9 @@ func (d *deploy) planJob(f appdef.Function) error {
 		return nil
 	case j.Cron != f.Schedule: // the schedule is new, or has other times
 		if deployed {
-			d.add(activating, fmt.Sprintf("cancel schedule %s at %q", f.Name, j.Cron), job.Cancel)
+			d.add(switching, fmt.Sprintf("cancel schedule %s at %q", f.Name, j.Cron), job.Cancel)
 		}
-		d.add(activating, fmt.Sprintf("create schedule %s at %q", f.Name, f.Schedule), func(ctx context.Context) error {
+		d.add(switching, fmt.Sprintf("create schedule %s at %q", f.Name, f.Schedule), func(ctx context.Context) error {
 			d.Held = without(d.Held, f.Name)
 			schedule := client.Schedule{Cron: f.Schedule, Run: name, Key: ks.Key([]byte(appfmt.Reserved))}
 			return errorOf(d.db.CreateSchedule(ctx, name, schedule))
@@ -139,7 +139,7 @@ func (d *deploy) planJob(f appdef.Function) error {
 	// A job changes its version when it is resumed. It is held until then, so that the next deploy resumes it if this
 	// one is interrupted.
 	d.Held = with(d.Held, f.Name)
-	d.add(activating, "run "+titleOf(j)+" with this code", func(ctx context.Context) error {
+	d.add(switching, "run "+titleOf(j)+" with this code", func(ctx context.Context) error {
 		err := job.Pause(ctx)
 		if err == nil {
 			err = job.Resume(ctx, client.Version(d.versionOf(f).Version))

@@ -19,7 +19,7 @@ import (
 // The errors of concurrent deploys.
 var (
 	ErrBusy      = errors.New("another deploy of the app is under way; try again when it has ended")
-	ErrOvertaken = errors.New("this deploy has stalled, and another one has taken its place")
+	ErrOvertaken = errors.New("another deploy has taken the place of this one, which was waiting or had stalled")
 )
 
 const (
@@ -28,6 +28,9 @@ const (
 	// heartbeatKey gets a new value with each heartbeat. It is separate from holderKey, so that heartbeats do not
 	// conflict with the holder's transactions.
 	heartbeatKey = appfmt.Deploys + "\x19\x02"
+
+	// idleBeat begins the heartbeats of a deploy that only waits for a migration, and lets another one take the lease.
+	idleBeat = "idle "
 
 	heartbeat   = 500 * time.Millisecond
 	missedBeats = 10 // the number of missed heartbeats after which a lease is taken over
@@ -64,7 +67,7 @@ func (d *deploy) exclusively(ctx context.Context, f func(context.Context) error)
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		for retry.Sleep(held, heartbeat) == nil {
-			err := d.run.Transact(held, d.set([]byte(rand.Text()), heartbeatKey))
+			err := d.run.Transact(held, d.beat)
 			if errors.Is(err, ErrOvertaken) {
 				stop(err)
 			}
@@ -72,7 +75,7 @@ func (d *deploy) exclusively(ctx context.Context, f func(context.Context) error)
 	})
 
 	err := f(held)
-	if errors.Is(context.Cause(held), ErrOvertaken) {
+	if errors.Is(context.Cause(held), ErrOvertaken) || errors.Is(err, ErrOvertaken) { // the state of the app is unknown
 		err = ErrOvertaken
 	}
 	stop(nil)
@@ -83,6 +86,27 @@ func (d *deploy) exclusively(ctx context.Context, f func(context.Context) error)
 	defer cancel()
 	_ = d.run.Transact(ctx, d.set(nil, holderKey, heartbeatKey))
 	return err
+}
+
+// beat writes a heartbeat.
+func (d *deploy) beat(tx txn.Tx) error {
+	value := rand.Text()
+	if d.idle.Load() {
+		value = idleBeat + value
+	}
+	return d.set([]byte(value), heartbeatKey)(tx)
+}
+
+// yielding runs wait, during which another deploy may take the lease. A rollback thus need not wait for a migration.
+func (d *deploy) yielding(ctx context.Context, wait func() error) error {
+	d.idle.Store(true)
+	err := d.run.Transact(ctx, d.beat)
+	if err == nil {
+		err = wait()
+	}
+
+	d.idle.Store(false)
+	return cmp.Or(d.run.Transact(ctx, d.beat), err)
 }
 
 // Deploying reports whether a deploy of an app is under way. A deploy that was killed counts until it has missed enough
@@ -100,8 +124,9 @@ func Deploying(ctx context.Context, db *client.DB, app string) (bool, error) {
 	return err == nil && now.Time().Sub(beat.Timestamp.Time()) < missedBeats*heartbeat, err
 }
 
-// acquire takes the lease if it is free at first, or once its holder has missed enough heartbeats. It returns ErrBusy
-// as soon as the holder shows that it is alive, by a heartbeat or by releasing the lease.
+// acquire takes the lease if it is free at first, if its holder is idle, or once its holder has missed enough
+// heartbeats. It returns ErrBusy as soon as the holder shows that it is alive, by a heartbeat or by releasing the
+// lease.
 func (d *deploy) acquire(ctx context.Context, id []byte) error {
 	var lastBeat []byte
 	for missed := 0; ; missed++ {
@@ -111,12 +136,13 @@ func (d *deploy) acquire(ctx context.Context, id []byte) error {
 			if err != nil {
 				return err
 			}
-			if lastBeat != nil && !bytes.Equal(beat, lastBeat) {
+			idle := bytes.HasPrefix(beat, []byte(idleBeat))
+			if lastBeat != nil && !bytes.Equal(beat, lastBeat) && !idle {
 				return ErrBusy
 			}
 
 			lastBeat = beat
-			taken = !found || missed == missedBeats
+			taken = !found || idle || missed == missedBeats
 			if !taken {
 				return nil
 			}

@@ -30,9 +30,18 @@ const maxFullName = 100
 func (d *deploy) plan(ctx context.Context) (err error) {
 	d.Plan = Plan{Steps: []string{}}
 	d.steps = [phases][]step{}
+	d.forecasts = nil
 
-	// The app does not exist before its first deploy.
-	if d.App, err = Describe(ctx, d.db, d.name); err != nil && !errors.Is(err, ErrNoApp) {
+	d.App, err = Describe(ctx, d.db, d.name)
+	if err == nil {
+		d.migrations, err = Migrations(ctx, d.db, d.name)
+	}
+	if err != nil && !errors.Is(err, ErrNoApp) { // the app does not exist before its first deploy
+		return err
+	}
+
+	d.planHistory()
+	if err := d.planMigrations(); err != nil {
 		return err
 	}
 
@@ -50,10 +59,7 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 		}
 	}
 
-	// The activation is planned before the triggers and schedules, whose steps in the same phase switch them to the
-	// new code.
-	inactive := func(f appdef.Function) bool { return !d.versionOf(f).Active }
-	if d.Unfinished || d.Restoring || d.Hash != d.hash || slices.ContainsFunc(d.code.Functions, inactive) {
+	if d.activates() {
 		d.add(activating, "activate the functions", d.activate)
 	}
 	for _, f := range d.code.Functions {
@@ -69,7 +75,7 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 		if err := d.checkPending(ctx); err != nil {
 			return err
 		}
-		d.add(enforcing, "check for pending work", d.checkPending)
+		d.add(verifying, "check for pending work", d.checkPending)
 	}
 
 	for _, s := range slices.Concat(d.steps[:]...) {
@@ -77,6 +83,13 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 	}
 	return nil
 }
+
+// activates reports whether the deploy changes the code, or finishes a deploy that has.
+func (d *deploy) activates() bool {
+	return d.Unfinished || d.Restoring || d.Hash != d.hash || slices.ContainsFunc(d.code.Functions, d.inactive)
+}
+
+func (d *deploy) inactive(f appdef.Function) bool { return !d.versionOf(f).Active }
 
 // versionOf returns the version of a function that belongs to the module being deployed. It returns the zero value
 // until that module is registered.
@@ -121,6 +134,16 @@ func (d *deploy) planTable(declared appdef.Table) error {
 	want := declared.Spec()
 	has, exists := d.Tables[name]
 
+	// An index from before the schema is kept, even if it lists a missing field as zero.
+	want.Indexes = slices.Clone(want.Indexes)
+	for i, x := range want.Indexes {
+		kept := slices.IndexFunc(has.Indexes, func(y tables.Index) bool { return y.Name == x.Name && x.Resembles(y) })
+		if kept >= 0 && want.Schema != nil {
+			want.Indexes[i].Fields = has.Indexes[kept].Fields
+			d.warnOfZeros(name, has.Indexes[kept], want.Schema)
+		}
+	}
+
 	// define creates the table, or builds the indexes that it lacks.
 	define := func(ctx context.Context) error {
 		spec := want
@@ -141,7 +164,8 @@ func (d *deploy) planTable(declared appdef.Table) error {
 	case has.Key == nil:
 		return fmt.Errorf(`it is partly dropped; finish that with "locus table drop %s"`, t.Name())
 	case !slices.Equal(has.Key, want.Key):
-		return fmt.Errorf("key: it cannot change from %v to %v; declare a table with a new name, and copy the records",
+		return fmt.Errorf(
+			"key: it cannot change from %v to %v; declare a table with a new name, and copy the rows by a migration",
 			has.Key, want.Key)
 	case has.Moving:
 		// An interrupted move to partitions has left the table read-only, so it is finished in the first phase.
@@ -154,7 +178,21 @@ func (d *deploy) planTable(declared appdef.Table) error {
 
 	d.planTTL(name, has.TTL, want.TTL)
 	d.planRequired(name, has.Required, want.Required)
+	d.planSchema(name, has, want)
 	return d.planIndexes(t, has, want, define)
+}
+
+// warnOfZeros warns if an index takes a field that is optional in a schema for zero where it is missing.
+func (d *deploy) warnOfZeros(table string, x tables.Index, schema tables.Schema) {
+	for _, f := range x.Fields {
+		c := schema.Column(f.Name)
+		asZero := f.Missing == tables.Zero && !f.Array && !x.Sparse
+		if asZero && c != nil && c.Optional {
+			d.Warnings = append(d.Warnings, fmt.Sprintf(
+				"the index %s of %s lists a missing %q as zero; give the index a new name to list it as null",
+				x.Name, table, f.Name))
+		}
+	}
 }
 
 // planPartition plans the move of a colocated table's rows into partitions.
@@ -209,7 +247,7 @@ func (d *deploy) planRequired(name string, has, want []string) {
 	}
 
 	if added := without(want, has...); len(added) > 0 {
-		d.add(enforcing, fmt.Sprintf("require %v in %s", added, name), require(want))
+		d.add(verifying, fmt.Sprintf("require %v in %s", added, name), require(want))
 	}
 }
 
@@ -246,15 +284,9 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 		case x.State == tables.Dropping, abandoned:
 			d.add(adding, "remove the unfinished "+what, drop)
 		case i < 0:
-			// An undeclared index stays at least until the last phase, so it is validated with the declared ones.
+			// An undeclared index stays until after the activation, so it is validated with the declared ones.
 			want.Indexes = append(want.Indexes, x)
-			d.unused(what, drop)
-			if x.Unique && !d.Prune {
-				d.Warnings = append(d.Warnings, fmt.Sprintf(
-					`the unique %s is not in the code, but refuses duplicates, also of a missing field, `+
-						`until "locus table drop-index %s %s"`,
-					what, t.Name(), x.Name))
-			}
+			d.planUndeclaredIndex(t, x, want.Schema != nil)
 		case !same:
 			return fmt.Errorf("index %q: it cannot change from %s to %s; give it a new name, or %s",
 				x.Name, x.Shape(), want.Indexes[i].Shape(), cure)
@@ -268,6 +300,9 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 	}
 	if len(lacking) > 0 {
 		d.add(adding, "build index "+strings.Join(lacking, ", ")+" of "+member(t.Name()), define)
+		d.forecastIndexes(member(t.Name()), slices.DeleteFunc(slices.Clone(want.Indexes), func(x tables.Index) bool {
+			return !slices.Contains(lacking, x.Name)
+		}))
 	}
 	return nil
 }
@@ -290,13 +325,16 @@ func (d *deploy) planUnused() {
 		declared := f != nil && kindOf(*f) != ""
 		if d.manages(j) && !declared {
 			// The job stops running even if the deploy does not prune.
-			d.planPause(activating, &d.Jobs[i])
+			d.planPause(switching, &d.Jobs[i])
 			d.unused(titleOf(j), d.db.Job(j.ID).Cancel)
 		}
 	}
 
-	for _, name := range d.functionNames() {
-		if d.dropsFunction(name) {
+	dropped := slices.DeleteFunc(d.functionNames(), func(name string) bool { return !d.dropsFunction(name) })
+	if d.withdraws() {
+		d.planWithdrawal(dropped)
+	} else {
+		for _, name := range dropped {
 			d.unused("function "+member(name), func(ctx context.Context) error {
 				return errorOf(d.db.RemoveFunction(ctx, name))
 			})
@@ -312,6 +350,9 @@ func (d *deploy) planUnused() {
 	}
 	for _, name := range d.droppedTables() {
 		d.unused("table "+name, func(ctx context.Context) error { return d.table(name).Drop(ctx, d.run) })
+		if d.Tables[name].Key != nil {
+			d.forecastPrune(name)
+		}
 	}
 	for _, name := range without(d.Counters, d.code.Counters...) {
 		d.unused("counter "+name, func(ctx context.Context) error { return d.removeCounter(ctx, name) })
@@ -369,7 +410,8 @@ func (d *deploy) checkPending(ctx context.Context) error {
 	}
 
 	for _, j := range current.Jobs {
-		if d.manages(j) { // the deploy itself updates or cancels this job
+		migrates := slices.ContainsFunc(d.migrations, func(m Migration) bool { return appfmt.Name(d.name, m.Name) == j.Work })
+		if d.manages(j) || migrates { // the deploy itself updates or cancels this job
 			continue
 		}
 		reads := func(table string) bool { return strings.Contains(j.Where, d.table(table).Condition()) }

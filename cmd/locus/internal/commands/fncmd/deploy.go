@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/udf/wasm"
 )
@@ -25,13 +27,16 @@ func DeployCommand(env *cli.Env) *cobra.Command {
 		Short: "Build an app, and bring the cluster up to date with its code",
 		Args:  oneProject,
 		Long: `Build a project as "locus fn build" does, or read a .wasm file. Then create what the code declares, and activate its
-functions. If a deploy stops early, run it again. To roll back, deploy the earlier code.`,
+functions, and run its new migrations. If a deploy stops early, run it again.
+
+To roll back, deploy the earlier code. Locus recognizes it by its declarations, and then acts as with --withdraw.`,
 		Example: "  locus deploy\n  locus deploy tickets.wasm --app tickets-staging --dry-run",
 	}
 
 	var o appclient.Options
 	name := appFlag(c)
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the plan; change nothing")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the plan, and count the rows that it would refuse or remove; change nothing")
+	c.Flags().BoolVar(&o.Withdraw, "withdraw", false, "remove the functions and indexes that the code does not declare, but no rows")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove what the code does not declare, with its data")
 
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -47,7 +52,9 @@ functions. If a deploy stops early, run it again. To roll back, deploy the earli
 
 			// Pruning deletes data, so an interactive user first sees the plan and confirms it.
 			if o.Prune && !o.DryRun && env.Confirm != nil {
-				err := deploy(ctx, toStderr(env), db, app, m, appclient.Options{DryRun: true, Prune: true})
+				preview := o
+				preview.DryRun = true
+				err := deploy(ctx, toStderr(env), db, app, m, preview)
 				if err != nil {
 					return err
 				}
@@ -104,14 +111,29 @@ func deploy(
 	if !env.JSON() {
 		o.OnStep = func(step string) { fmt.Fprintln(env.Out, step) }
 	}
+	o.OnMigration = func(name string, rows int64) (func(int64), func()) {
+		bar := env.Progress().Step(name, rows, progress.Things)
+		return bar.Set, func() {
+			bar.Done()
+			if ctx.Err() != nil { // the error of an interrupted command is not printed
+				env.Progress().Note(`the new code is active, and the migration continues; run "locus deploy" again to finish`)
+			}
+		}
+	}
 
 	// In each case, reportPlan prints the warnings and then returns err if there is one.
 	plan, err := appclient.Deploy(ctx, db, app, m, o)
 	switch {
 	case len(plan.Steps) == 0:
-		return reportPlan(env, plan, err, app+" is up to date")
+		return reportPlan(env, plan, err, append(plan.Findings, app+" is up to date")...)
 	case o.DryRun:
-		return reportPlan(env, plan, err, append(plan.Steps, "dry run: "+app+" was not changed")...)
+		lines := slices.Concat(plan.Steps, plan.Findings, plan.Obstacles, []string{"dry run: " + app + " was not changed"})
+		if errors.Is(err, appclient.ErrWouldFail) {
+			return cmp.Or(reportPlan(env, plan, nil, lines...), err)
+		}
+		return reportPlan(env, plan, err, lines...)
+	case plan.Rollback:
+		return reportPlan(env, plan, err, "this was a rollback", "deployed "+app)
 	}
 	return reportPlan(env, plan, err, "deployed "+app)
 }

@@ -92,7 +92,8 @@ after it must be in its output. It must succeed, unless a line has "error" and a
 
 The calls of an app share data and a clock, which starts at 2030-01-01T00:00Z. Triggers run after each step. The line "data JSON"
 expects the data of an error. Further steps are "$ .put TABLE RECORD...", "$ .rows TABLE", "$ .jobs QUEUE", "$ .reset", and
-"$ .advance 10m", which runs later calls and schedules, and expires records.
+"$ .advance 10m", which runs later calls and schedules, and expires records. "$ .migrate NAME RECORD..." stores records
+as earlier code has written them, and runs a migration.
 
 With FUNCTION or FILE.wasm, run one function with the same limits and capabilities as on a node. The command prints
 the function's result, its writes and log lines, and the fuel that it used. Nothing is stored.

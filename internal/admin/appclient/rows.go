@@ -1,0 +1,206 @@
+package appclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/txn"
+)
+
+// This file has the parts of a deploy that read rows: the change of a table's schema, and the forecast of a dry run.
+
+// ErrWouldFail says that a dry run has found rows at which the deploy would stop.
+var ErrWouldFail = errors.New("the deploy would fail")
+
+// planSchema plans the change of a table's schema.
+//
+// Until the activation, writes may obey either schema, because both versions of the code can be running. After it they
+// must obey the new one, so that only stored rows can still break it. The migrations correct these, and a last pass
+// checks that they have. A field that the code no longer declares stays valid while rows have it, because code that
+// copies a row also copies that field.
+func (d *deploy) planSchema(name string, has, want tables.Spec) {
+	t := d.table(name)
+	set := func(s tables.Schema, unchecked bool) func(context.Context) error {
+		return func(ctx context.Context) error { return t.SetSchema(ctx, d.run, s, unchecked) }
+	}
+
+	var target tables.Schema
+	if want.Schema != nil {
+		target = want.Schema.With(has.Schema)
+	}
+	either := target.Union(has.Schema)
+	if !slices.Equal(either, has.Schema) {
+		d.add(altering, "accept the fields of the new code in "+name, set(either, has.Unchecked))
+	}
+
+	// Stored rows need a check unless the new schema accepts all that the checked one does.
+	narrows := target != nil && (has.Unchecked || !slices.Equal(either, target))
+	if narrows {
+		d.add(enforcing, "enforce the fields of "+name, set(target, true))
+	}
+	if required := without(want.Required, has.Required...); narrows || len(required) > 0 {
+		d.planCheck(name, tables.Spec{Schema: target, Required: required})
+	}
+
+	undeclared := len(target) > len(want.Schema)
+	if narrows || undeclared && d.activates() {
+		d.add(verifying, "verify the fields of "+name, func(ctx context.Context) error {
+			return d.verify(ctx, name, want.Schema, target)
+		})
+	}
+}
+
+// planCheck plans to refuse the deploy if rows break a definition, and no migration is going to change them.
+func (d *deploy) planCheck(name string, want tables.Spec) {
+	if d.migrates(name) {
+		d.forecast(name, want, func(s *tables.Survey) {
+			if s.Broken.Records > 0 {
+				d.Findings = append(d.Findings,
+					describe(name, s, s.Broken, "the new fields until they are migrated, and the new code can read them"))
+			}
+		})
+		return
+	}
+
+	d.forecast(name, want, func(s *tables.Survey) { d.foresee(brokenRows(name, s)) })
+
+	// A deploy of newer code that only adds required fields activates that code first, so that it can fill them in.
+	if want.Schema != nil || d.Rollback {
+		d.add(checking, "check the rows of "+name, func(ctx context.Context) error {
+			s, err := d.survey(ctx, name, want)
+			if err != nil {
+				return err
+			}
+			return brokenRows(name, s)
+		})
+	}
+}
+
+// verify marks the enforced schema as checked if all rows obey it. It leaves out the undeclared fields that no row has.
+func (d *deploy) verify(ctx context.Context, name string, declared, enforced tables.Schema) error {
+	s, err := d.survey(ctx, name, tables.Spec{Schema: enforced})
+	if err == nil {
+		err = brokenRows(name, s)
+	}
+	if err != nil {
+		return err
+	}
+
+	kept := slices.Clone(declared)
+	for _, c := range enforced[len(declared):] {
+		if n := s.Having[c.Name]; n > 0 {
+			kept = append(kept, c)
+			d.Warnings = append(d.Warnings, fmt.Sprintf(
+				"the field %q of %s is not in the code, but stays valid until a migration removes it from %s",
+				c.Name, name, rows(n)))
+		}
+	}
+	return d.table(name).SetSchema(ctx, d.run, kept, false)
+}
+
+// brokenRows returns an error if a survey has found rows that break a schema.
+func brokenRows(name string, s *tables.Survey) error {
+	if s.Broken.Records == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s; add a migration that corrects them, or declare the field as they have it, "+
+		`with "?" if it can be missing`, describe(name, s, s.Broken, "the fields in the code"))
+}
+
+// forecastIndexes lets a dry run count the rows that new indexes would refuse.
+func (d *deploy) forecastIndexes(name string, indexes []tables.Index) {
+	d.forecast(name, tables.Spec{Indexes: indexes}, func(s *tables.Survey) {
+		for i, refused := range s.Unindexed {
+			if refused.Records > 0 {
+				d.foresee(fmt.Errorf(`%s; correct them in an earlier deploy, or make the index sparse `+
+					`if they lack its field`, describe(name, s, refused, "the index "+indexes[i].Name)))
+			}
+		}
+	})
+}
+
+// forecastPrune lets a dry run count the rows of a table that the code does not declare.
+func (d *deploy) forecastPrune(name string) {
+	d.forecast(name, tables.Spec{}, func(s *tables.Survey) {
+		d.Findings = append(d.Findings, fmt.Sprintf("--prune removes table %s with %s", name, rows(s.Records)))
+	})
+}
+
+// forecast plans a survey that only a dry run makes.
+func (d *deploy) forecast(name string, want tables.Spec, report func(*tables.Survey)) {
+	d.forecasts = append(d.forecasts, func(ctx context.Context) error {
+		s, err := d.survey(ctx, name, want)
+		if err == nil {
+			report(s)
+		}
+		return err
+	})
+}
+
+// foresee notes an error at which the deploy would stop. It ignores nil.
+func (d *deploy) foresee(err error) {
+	if err != nil {
+		d.Obstacles = append(d.Obstacles, err.Error())
+	}
+}
+
+// dryRun makes the planned surveys.
+func (d *deploy) dryRun(ctx context.Context) error {
+	for _, forecast := range d.forecasts {
+		if err := forecast(ctx); err != nil {
+			return err
+		}
+	}
+	if len(d.Obstacles) > 0 {
+		return ErrWouldFail
+	}
+	return nil
+}
+
+// survey reads all rows of a table. Duplicates show only in one snapshot. Each other fault is that of one row, so each
+// page is then read as it is now, and the survey of a large table can outlast the retention window.
+func (d *deploy) survey(ctx context.Context, name string, want tables.Spec) (*tables.Survey, error) {
+	t := d.table(name)
+	q := tables.Query{Limit: tables.BatchRecords}
+	read := func(f func(txn.Reader) error) error { return tableclient.Runner(d.db).View(ctx, f) }
+	if slices.ContainsFunc(want.Indexes, func(x tables.Index) bool { return x.Unique }) {
+		at, err := tableclient.Fresh(ctx, d.db, t, q)
+		if err != nil {
+			return nil, err
+		}
+		read = func(f func(txn.Reader) error) error { return tableclient.ReadAt(ctx, d.db, at, f) }
+	}
+
+	s := t.NewSurvey(want)
+	for {
+		var page []*tables.Row
+		var next string
+		err := read(func(r txn.Reader) (err error) {
+			page, next, err = t.Step(r, q)
+			return err
+		})
+		for _, row := range page {
+			s.Add(row)
+		}
+		if err != nil || next == "" {
+			return s, err
+		}
+		q.Cursor = next
+	}
+}
+
+// describe says how many rows of a table break something, with an example.
+func describe(name string, s *tables.Survey, t tables.Tally, what string) string {
+	return fmt.Sprintf("%d of the %s in %s break %s, such as %v", t.Records, rows(s.Records), name, what, t.First)
+}
+
+func rows(n int64) string {
+	if n == 1 {
+		return "1 row"
+	}
+	return fmt.Sprintf("%d rows", n)
+}
