@@ -166,7 +166,7 @@ func LaterWithID(tx txn.Tx, procedure string, argument any, delay time.Duration)
 	})
 }
 
-// Cancel cancels a later call, unless it has already run.
+// Cancel cancels a later call, unless it has already committed.
 func Cancel(tx txn.Tx, id string) error {
 	return exec(operation{"op": "call.cancel", "id": id})
 }

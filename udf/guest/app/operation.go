@@ -7,9 +7,10 @@ import (
 	"github.com/locuskv/locus/udf/internal/coder"
 )
 
-// Refusal says why an operation was refused. The operation has written nothing, so the procedure can go on.
+// Refusal says why an operation was refused. The operation has written nothing, so the procedure can go on. If the
+// procedure returns it instead, its caller gets the message with the code 0; guest.Error gives it another code.
 type Refusal struct {
-	Code    string // a code of the HTTP API, such as "duplicate", "record_not_found" or "not_owner"
+	Code    string // a code of the HTTP API, such as "duplicate", "invalid", "record_not_found" or "not_owner"
 	Message string
 	Index   string // the unique index that has a duplicate, unless that is the primary key
 }

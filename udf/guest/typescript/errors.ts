@@ -19,7 +19,7 @@ export class FunctionError extends Error {
 export class Refusal extends Error {
   override name = "Refusal";
   /** A code of the HTTP API. */
-  readonly code: "duplicate" | "record_not_found" | "not_owner" | "lock_not_held" | (string & {});
+  readonly code: "duplicate" | "invalid" | "record_not_found" | "not_owner" | "lock_not_held" | (string & {});
   /** The unique index that has a duplicate, unless that is the primary key. */
   readonly index: string | undefined;
 

@@ -37,7 +37,7 @@ export interface Tx extends ViewTx {
    */
   later<A>(procedure: Definition<"procedure", A, unknown>, argument: NoInfer<A>, options?: { delay?: number }): string;
   later(procedure: string, argument?: unknown, options?: { delay?: number }): string;
-  /** Cancels a later call, unless it has already run. */
+  /** Cancels a later call, unless it has already committed. */
   cancel(id: string): void;
 }
 

@@ -1,0 +1,83 @@
+//go:build integration
+
+package app_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/testutil/goguest"
+	"github.com/locuskv/locus/udf/guestcache"
+	"github.com/locuskv/locus/udf/local"
+	"github.com/locuskv/locus/udf/wasm"
+)
+
+const blogDir = "udf/guest/app/testdata/blog"
+
+// blog runs the app in testdata/blog without a cluster.
+type blog struct {
+	t   *testing.T
+	app *local.App
+}
+
+func openBlog(t *testing.T) blog {
+	app, err := local.OpenApp(t.Context(), goguest.Module(t, blogDir), guestcache.Dir())
+	require.NoError(t, err)
+	return blog{t, app}
+}
+
+func (b blog) call(function, argument string) string {
+	report, err := b.app.Call(b.t.Context(), local.Options{Function: function, Argument: []byte(argument)})
+	if err != nil {
+		return err.Error()
+	}
+	return string(report.Result)
+}
+
+func (b blog) step(name string, arguments ...string) string {
+	report, err := b.app.Step(b.t.Context(), name, arguments...)
+	require.NoError(b.t, err)
+	return string(report.Result)
+}
+
+func TestDefinition(t *testing.T) {
+	definition, err := wasm.Definition(t.Context(), goguest.Module(t, blogDir))
+	require.NoError(t, err)
+	assert.Contains(t, definition, `"fields":["id:integer","title:string","slug:string?","tags:string[]?","at:time?"]`)
+	assert.Contains(t, definition, `"migrations":[{"name":"rename","table":"posts"}]`)
+
+	// Earlier nodes refuse unknown members.
+	definition, err = wasm.Definition(t.Context(), goguest.Module(t, "udf/guest/app/testdata/tickets"))
+	require.NoError(t, err)
+	assert.Contains(t, definition, `{"name":"seats","key":["id:integer"],`)
+	assert.NotContains(t, definition, "migrations")
+}
+
+func TestTableWithFields(t *testing.T) {
+	b := openBlog(t)
+	const post = `{"id":1,"title":"A","slug":"a","tags":["go"],"at":"2030-01-31T12:00:00.123456Z"}`
+	assert.Equal(t, "null", b.call("put", post))
+	assert.Equal(t, "null", b.call("put", `{"id":2}`))
+
+	assert.Equal(t, "[null,"+post+","+post+"]", b.call("bySlug", `"a"`))
+	assert.Equal(t, "["+post+"]", b.call("all", `{"Index":"byTag","Equal":["go"]}`))
+	assert.Equal(t, "[]", b.call("all", `{"After":2}`))
+	assert.Contains(t, b.call("all", `{"Index":"byTga"}`), "byTga")
+
+	assert.Regexp(t, `"Code":"duplicate".*"Index":"bySlug"`, b.call("refusal", `{"id":3,"slug":"a"}`))
+	assert.Contains(t, b.call("refusal", `{}`), `"Code":"invalid"`)
+	assert.Contains(t, b.call("rename", "null"), "a migration cannot be called directly")
+}
+
+func TestIDs(t *testing.T) {
+	b := openBlog(t)
+	assert.Regexp(t, `^".+"$`, b.call("notify", `"now"`))
+
+	id := b.call("remind", `"canceled"`)
+	b.call("remind", `"kept"`)
+	assert.Equal(t, "null", b.call("cancel", id))
+	b.step(".advance", "2h")
+	assert.Equal(t, `["now","kept"]`, b.step(".jobs", "mail"))
+}
