@@ -170,3 +170,23 @@ func TestProcedureInGo(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	build(t, dir, "go")
 }
+
+// TestClusterTestOfAGoApp follows the instructions in the test of a new app, with this checkout as the clone.
+// A workspace needs the go.mod files of all dependencies, so it may download a few.
+func TestClusterTestOfAGoApp(t *testing.T) {
+	dir := t.TempDir()
+	_, err := Write(dir, "go-app", "shop")
+	require.NoError(t, err)
+	root, err := filepath.Abs("../../../../..")
+	require.NoError(t, err)
+
+	var out []byte
+	for _, args := range [][]string{{"work", "init", ".", root}, {"test", "-v"}} {
+		cmd := exec.Command("go", args...)
+		cmd.Dir = filepath.Join(dir, "clustertest")
+		cmd.Env = append(os.Environ(), "GOWORK=")
+		out, err = cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
+	require.Contains(t, string(out), "--- PASS: TestASeatIsSoldOnce")
+}

@@ -1,6 +1,10 @@
 import { FunctionError, procedure, queue, table, view } from "@locuskv/functions";
 
-const seats = table<{ id: number; buyer: string }>("seats", { key: ["id:integer"], indexes: { byBuyer: ["buyer:string"] } });
+export const seats = table("seats", {
+  fields: { id: "integer", buyer: "string" },
+  key: ["id"],
+  indexes: { byBuyer: ["buyer"] },
+});
 const mail = queue<string>("mail");
 
 export const reserve = procedure((tx, { id, buyer }: { id: number; buyer: string }) => {
