@@ -1,7 +1,10 @@
 import { FunctionError, procedure, queue, table, view } from "@locuskv/functions";
 
-type Seat = { id: number; price: number; buyer?: string };
-const seats = table<Seat>("seats", { key: ["id:integer"], indexes: { byBuyer: ["buyer:string?"] }, required: ["price"] });
+const seats = table("seats", {
+  fields: { id: "integer", price: "integer", buyer: "string?", hall: "string?" },
+  key: ["id"],
+  indexes: { byBuyer: ["buyer"] },
+});
 const mail = queue<string>("mail");
 
 export const reserve = procedure((tx, order: { id: number; buyer: string }) => {
@@ -13,8 +16,9 @@ export const reserve = procedure((tx, order: { id: number; buyer: string }) => {
 export const mine = view((tx, buyer: string) => [...seats.scan(tx, { index: "byBuyer", equal: [buyer] })]);
 
 table("articles", { key: ["id:integer"], indexes: { "by-author": ["author:integer"] } });
-const hallSeats = table<Seat & { hall: string }>("hallSeats", {
-  key: ["hall:string", "id:integer"], partition: "hall", indexes: { byBuyer: ["hall", "buyer:string?"] }, required: ["price"],
+const hallSeats = table("hallSeats", {
+  fields: { hall: "string", id: "integer", price: "integer", buyer: "string?" },
+  key: ["hall", "id"], partition: "hall", indexes: { byBuyer: ["hall", "buyer"] },
 });
 
 export const tenants = procedure({ partition: "hall" }, (tx, order: { hall: string; id: number; buyer: string }) => {

@@ -7,19 +7,21 @@ import (
 	"net/http/httptest"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
 // TestAppIsThatOfTheREADME compares the whole file that the README shows, with its table, procedure and view.
+// The seats of the benchmark also have a hall, because PostgreSQL uses one table for all workloads that sell them.
 func TestAppIsThatOfTheREADME(t *testing.T) {
 	readme, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	app := regexp.MustCompile("(?s)```ts\n(import .*?)```").FindSubmatch(readme)
 	require.NotNil(t, app)
 	require.Regexp(t, `(?s)const reserve = procedure.*const mine = view`, string(app[1]))
-	require.Contains(t, appSource, string(app[1]))
+	require.Contains(t, strings.Replace(appSource, `, hall: "string?"`, "", 1), string(app[1]))
 }
 
 func TestWrongAnswersFail(t *testing.T) {

@@ -1,21 +1,24 @@
-import { FunctionError, procedure, queue, table, trigger, type Tx, view } from "@locuskv/functions";
+import { FunctionError, procedure, queue, type RowOf, table, trigger, type Tx, view } from "@locuskv/functions";
 
 type Show = { tenant: string; event: string };
-/** A seat at one event. It is free while it has no buyer. */
-type Seat = Show & { seat: string; price: number; buyer?: string; seller?: string };
 
-const seats = table<Seat>("seats", {
-  key: ["tenant:string", "event:string", "seat:string"],
+/** A seat at one event. It is free while it has no buyer. */
+const seats = table("seats", {
+  fields: { tenant: "string", event: "string", seat: "string", price: "integer", buyer: "string?", seller: "string?" },
+  key: ["tenant", "event", "seat"],
   partition: "tenant",
-  indexes: { byBuyer: ["tenant", "buyer:string?"] },
-  required: ["price"],
+  indexes: { byBuyer: ["tenant", "buyer"] },
 });
-const sales = table<Show & { sold: number; revenue: number }>("sales", { key: ["tenant:string", "event:string"], partition: "tenant" });
+const sales = table("sales", {
+  fields: { tenant: "string", event: "string", sold: "integer", revenue: "integer" },
+  key: ["tenant", "event"],
+  partition: "tenant",
+});
 const mail = queue<string>("mail");
 
 /** Sells a seat and enqueues a mail to its buyer, or does neither. It can reach only the tenant that the order names. */
 export const reserve = procedure({ partition: "tenant" }, (tx, order: Show & { seat: string; buyer: string }) => {
-  const key = [order.tenant, order.event, order.seat];
+  const key = [order.tenant, order.event, order.seat] as const;
   const seat = seats.get(tx, key);
   if (!seat) throw new FunctionError(1, "there is no such seat");
   if (seat.buyer) throw new FunctionError(2, "the seat is taken");
@@ -37,7 +40,7 @@ export const tally = trigger({ on: seats }, (tx, change) => {
 });
 
 /** Adds a seat n times to the totals of its event, if the seat exists and is sold. */
-function count(tx: Tx, seat: Seat | undefined, n: number): void {
+function count(tx: Tx, seat: RowOf<typeof seats> | undefined, n: number): void {
   if (!seat?.buyer) return;
   const { tenant, event, price } = seat;
   const { sold, revenue } = sales.get(tx, [tenant, event]) ?? { sold: 0, revenue: 0 };
