@@ -4,7 +4,7 @@ import { type Fields, type RequestOptions, segment } from "./wire.js";
 /** How long the types of a table's fields are used, in milliseconds. A deploy can change them. */
 const maxAge = 10_000;
 
-/** The fields of a table. A client imports only the types of an app, so it asks the cluster which are times or bytes. */
+/** The fields of a table. A client imports only an app's types, so it asks the cluster which are times or bytes. */
 export class Schema {
   static readonly #ofClients = new WeakMap<Transport, Map<string, Schema>>();
 
@@ -27,7 +27,7 @@ export class Schema {
     return schema;
   }
 
-  /** Converts rows in place, and skips nulls. A value from before a migration may have another type, and stays as it is. */
+  /** Converts rows in place, and skips nulls. A value of another type, from before a migration, stays as it is. */
   async revive(results: unknown[], { signal, timeout }: RequestOptions): Promise<void> {
     const rows = results.filter((row) => row !== null) as Fields[];
     const unknown = rows.flatMap((row) => Object.keys(row).filter((name) => !this.#known.has(name)));
@@ -64,7 +64,8 @@ function dateOf(text: string): Date | string {
   const date = new Date(text);
   const time = date.getTime();
   if (text[10] !== "T" || Number.isNaN(time)) return text;
-  return Object.defineProperty(date, "toJSON", { value: () => (date.getTime() === time ? text : new Date(date).toJSON()) });
+  const toJSON = () => (date.getTime() === time ? text : new Date(date).toJSON());
+  return Object.defineProperty(date, "toJSON", { value: toJSON });
 }
 
 function bytesOf(text: string): Uint8Array | string {

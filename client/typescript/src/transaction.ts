@@ -26,7 +26,9 @@ export class Transaction {
   }
 
   /** Returns a table as this transaction sees it. The callback can catch "duplicate" and "record_not_found". */
-  table<T = Fields, S extends TableTypes = Undeclared<T>>(table: string | Table<T, S>): Records<T, unknown, unknown, S> {
+  table<T = Fields, S extends TableTypes = Undeclared<T>>(
+    table: string | Table<T, S>,
+  ): Records<T, unknown, unknown, S> {
     return new Records(table, (operations, write) => this.#log.evaluate(operations, write), () => this.#log.pin());
   }
 

@@ -38,7 +38,8 @@ type Optional<F> = { [Name in keyof F]: F[Name] extends `${string}?` ? Name : ne
 type Flat<T> = { [Name in keyof T]: T[Name] } & {};
 
 export type RowFrom<F> = Flat<
-  { [Name in Exclude<keyof F, Optional<F>>]: Value<F[Name]> } & { [Name in Optional<F>]?: Value<F[Name]> | null | undefined }
+  & { [Name in Exclude<keyof F, Optional<F>>]: Value<F[Name]> }
+  & { [Name in Optional<F>]?: Value<F[Name]> | null | undefined }
 >;
 
 /** The name of a field that can be indexed, or a path into JSON with its type, such as "meta.city:string?". */
@@ -48,7 +49,9 @@ export type Indexed<F> = {
     : Name;
 }[keyof F & string];
 
-export type KeyField<F> = Indexed<{ [Name in keyof F as F[Name] extends `${string}${"?" | "[]"}` ? never : Name]: F[Name] }>;
+export type KeyField<F> = Indexed<{
+  [Name in keyof F as F[Name] extends `${string}${"?" | "[]"}` ? never : Name]: F[Name];
+}>;
 
 /** A sparse index leaves out the rows in which one of its fields is missing. */
 export type Index<Field> = readonly Field[] | { fields: readonly Field[]; unique?: boolean; sparse?: boolean };
@@ -70,17 +73,20 @@ type KeyOf<Values> = Values extends readonly [infer Only] ? Only | Values : Valu
 
 type Prefixes<Values> = Values | (Values extends readonly [...infer Rest, unknown] ? Prefixes<Readonly<Rest>> : never);
 
-export type Bounds<T> = { from?: T | undefined; after?: T | undefined; through?: T | undefined; before?: T | undefined };
+export type Bounds<T> = { [Name in "from" | "after" | "through" | "before"]?: T | undefined };
 
 /** Has a member for each field that can be bounded, in which `equal` fixes the fields before it. */
 type Bounded<Values> = Values extends readonly [...infer Rest, infer Last]
-  ? ((Rest extends [] ? { equal?: readonly [] } : { equal: Readonly<Rest> }) & Bounds<NonNullable<Last>>) | Bounded<Rest>
+  ? | ((Rest extends [] ? { equal?: readonly [] } : { equal: Readonly<Rest> }) & Bounds<NonNullable<Last>>)
+    | Bounded<Rest>
   : never;
 
 /** No value has this type. The compiler names it in the error for a wrong bound. */
 type TypeOfTheFieldAfterEqual = { readonly noBound: never };
 
-type Selection<Values> = Bounded<Values> | ({ equal?: Prefixes<Values> | undefined } & Bounds<TypeOfTheFieldAfterEqual>);
+type Selection<Values> =
+  | Bounded<Values>
+  | ({ equal?: Prefixes<Values> | undefined } & Bounds<TypeOfTheFieldAfterEqual>);
 
 /** The TableTypes of a table with the fields F, the key K and the indexes X. */
 export interface Declared<Name, F, K, X> {

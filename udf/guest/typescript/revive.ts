@@ -15,7 +15,8 @@ function dateOf(text: string): Date | string {
   const time = date.getTime();
   if (text[10] !== "T" || Number.isNaN(time)) return text;
   if (text.length === "2030-01-31T12:00:00.000Z".length) return date;
-  return Object.defineProperty(date, "toJSON", { value: () => (date.getTime() === time ? text : new EngineDate(date).toJSON()) });
+  const toJSON = () => (date.getTime() === time ? text : new EngineDate(date).toJSON());
+  return Object.defineProperty(date, "toJSON", { value: toJSON });
 }
 
 function bytesOf(text: string): Uint8Array | string {
@@ -42,8 +43,11 @@ export function reviverOf(fields: Fields): Reviver | undefined {
     for (let i = 0; i < converted.length; i++) {
       const { name, convert } = converted[i]!;
       const value = values[name];
-      if (typeof value === "string") values[name] = convert(value);
-      else if (Array.isArray(value)) values[name] = value.map((each) => (typeof each === "string" ? convert(each) : each));
+      if (typeof value === "string") {
+        values[name] = convert(value);
+      } else if (Array.isArray(value)) {
+        values[name] = value.map((each) => (typeof each === "string" ? convert(each) : each));
+      }
     }
     return row;
   };
