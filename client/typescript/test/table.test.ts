@@ -6,7 +6,7 @@ import http from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
-import { Locus } from "@locuskv/client";
+import { Locus, type TableTypes } from "@locuskv/client";
 
 type Answer = [status: number, body: string];
 
@@ -74,7 +74,7 @@ test("a failed get does not change the route", async (t) => {
 });
 
 type Event = { at: Date; edits?: Date[] | null; photo?: Uint8Array; text?: string };
-type Types = { name: "t"; row: Event; written: Event; replaced: object; patch: object; key: Date; unique: object; selection: object };
+type Types = TableTypes & { name: "t"; row: Event; written: Event; key: Date; selection: object };
 type Module = { events: { types?: Types } };
 
 const micros = "2030-01-31T12:00:00.123456Z";
@@ -85,11 +85,12 @@ const result = (json: string): Answer => [200, `{"results":[${json}],"digests":[
 test("a declared table returns Dates, and writes them back as they were stored", async (t) => {
   const page = `{"records":[${row}]}`;
   const { db, sent } = await connect(
-    t, [200, row], described, result("null"), result(`[null,${row}]`), [200, page], [200, page], result(row), result(row),
-    result(page), result(row), result("null"), [200, row],
+    t, [200, row], described, result("null"), result(`[null,${row}]`), [200, page], [200, page],
+    result(row), result(row), result(page), result(row), result("null"), [200, row],
   );
   const events = db.tables<Module>("a").t;
-  const want = { at: new Date(micros), edits: [new Date("2030-01-31T12:00Z")], photo: Uint8Array.of(251, 255), text: micros };
+  const edits = [new Date("2030-01-31T12:00Z")];
+  const want = { at: new Date(micros), edits, photo: Uint8Array.of(251, 255), text: micros };
   const event = (await events.get(new Date(0)))!;
   assert.deepEqual(event, want);
   await events.put(event);

@@ -3,12 +3,16 @@
 package app_test
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testutil/appguest"
 	"github.com/locuskv/locus/internal/testutil/goguest"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/guestcache"
 	"github.com/locuskv/locus/udf/local"
 	"github.com/locuskv/locus/udf/wasm"
@@ -80,4 +84,20 @@ func TestIDs(t *testing.T) {
 	assert.Equal(t, "null", b.call("cancel", id))
 	b.step(".advance", "2h")
 	assert.Equal(t, `["now","kept"]`, b.step(".jobs", "mail"))
+}
+
+// TestMigration renames a field. A put that kept the fields that the struct lacks would leave the old one in the row.
+func TestMigration(t *testing.T) {
+	ctx := t.Context()
+	db := locustest.New(t).DB
+	before := appguest.Module(`{"tables":[{"name":"posts","key":["id:integer"]}],"functions":[{"name":"add"}]}`,
+		`add=[{"op":"table.put","table":":posts","record":$}]`)
+	require.NoError(t, locustest.Deploy(ctx, db, "blog", before))
+	_, err := client.NewFunc[any, any]("add").Call(ctx, db.App("blog"), map[string]any{"id": 200, "name": "A"})
+	require.NoError(t, err)
+
+	require.NoError(t, locustest.Deploy(ctx, db, "blog", goguest.Module(t, blogDir)))
+	rows, err := client.NewFunc[any, json.RawMessage]("all").Call(ctx, db.App("blog"), nil)
+	require.NoError(t, err)
+	assert.JSONEq(t, `[{"id":200,"title":"A","tags":null}]`, string(rows))
 }
