@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -30,15 +31,18 @@ type LoggedCall struct {
 	// Failure is the kind of Error, as in FunctionStats.Errors: "function" if the function returned it, "trap" for a
 	// panic, and so on. It is empty without an error, and for calls on nodes of earlier releases.
 	Failure string
+	// Function is the name of the function. It is empty for calls on nodes of earlier releases.
+	Function string
 }
 
-// FunctionLog is a part of a function's log, collected from all nodes.
+// FunctionLog is a part of the log of a function or an app, collected from all nodes.
 type FunctionLog struct {
 	Calls  []LoggedCall // sorted by Time
 	More   bool         // more calls are available now
 	Silent []StoreID    // nodes that did not answer, whose calls are missing
 
-	next []*locuspb.LogPosition
+	next  []*locuspb.LogPosition
+	ofApp bool
 }
 
 // FunctionLog returns what the latest calls of a function have logged, and the errors that calls failed with, on all
@@ -54,7 +58,34 @@ type FunctionLog struct {
 //		}
 //	}
 func (db *DB) FunctionLog(ctx context.Context, name string, after *FunctionLog) (*FunctionLog, error) {
-	req := &locuspb.FunctionLogRequest{Name: name}
+	return db.readLog(ctx, &locuspb.FunctionLogRequest{Name: name}, after)
+}
+
+// AppLog is FunctionLog for all functions of an app, including those that were removed. The nodes of earlier releases
+// count as Silent. The log of an app that does not exist is empty.
+func (db *DB) AppLog(ctx context.Context, app string, after *FunctionLog) (*FunctionLog, error) {
+	return db.readAppLog(ctx, &locuspb.FunctionLogRequest{Name: app + ":*"}, after)
+}
+
+// AppErrors returns the part of AppLog that has the latest failure of each kind, for each function and node. The result
+// cannot be continued.
+func (db *DB) AppErrors(ctx context.Context, app string) (*FunctionLog, error) {
+	return db.readAppLog(ctx, &locuspb.FunctionLogRequest{Name: app + ":*", LatestErrors: true}, nil)
+}
+
+// readAppLog is readLog with a check that the node has understood the request.
+func (db *DB) readAppLog(ctx context.Context, req *locuspb.FunctionLogRequest, after *FunctionLog) (*FunctionLog, error) {
+	log, err := db.readLog(ctx, req, after)
+	misunderstood := err == nil && !log.ofApp
+	if misunderstood || errors.As(err, new(*FunctionNotFoundError)) {
+		return nil, &InvalidArgumentError{
+			Reason: "the node that was asked runs an older version, which returns logs only for one function at a time",
+		}
+	}
+	return log, err
+}
+
+func (db *DB) readLog(ctx context.Context, req *locuspb.FunctionLogRequest, after *FunctionLog) (*FunctionLog, error) {
 	if after != nil {
 		req.After = after.next
 	}
@@ -68,12 +99,12 @@ func (db *DB) FunctionLog(ctx context.Context, name string, after *FunctionLog) 
 	if err != nil {
 		return nil, public(err, nil)
 	}
-	log := &FunctionLog{More: m.More, Silent: idsOf[StoreID](m.Silent), next: m.Next}
+	log := &FunctionLog{More: m.More, Silent: idsOf[StoreID](m.Silent), next: m.Next, ofApp: m.OfApp}
 	for _, c := range m.Calls {
 		log.Calls = append(log.Calls, LoggedCall{
 			Node: StoreID(c.StoreId), Time: time.UnixMilli(c.UnixMillis), Version: c.Version, Range: RangeID(c.RangeId),
 			Keyspace: c.Keyspace, Key: c.Key, ID: hex.EncodeToString(c.CallId), Lines: c.Lines, Error: c.Error, Missing: c.Missing,
-			Failure: c.Failure,
+			Failure: c.Failure, Function: c.Function,
 		})
 	}
 	return log, nil

@@ -23,10 +23,13 @@ const (
 
 type FunctionLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of a function, or "APP:*" for all functions that an app has or had
 	// after is `next` of an earlier response. A node without a position begins with the oldest call that it has.
-	After         []*LogPosition `protobuf:"bytes,2,rep,name=after,proto3" json:"after,omitempty"`
-	MaxBytes      uint64         `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // limit for the calls of one node; set by the node that asks the others
+	After    []*LogPosition `protobuf:"bytes,2,rep,name=after,proto3" json:"after,omitempty"`
+	MaxBytes uint64         `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // limit for the calls of one node; set by the node that asks the others
+	// latest_errors asks for only the latest failure of each kind, function and node, instead of all calls. It is for the
+	// log of an app, and the response cannot be continued.
+	LatestErrors  bool `protobuf:"varint,4,opt,name=latest_errors,json=latestErrors,proto3" json:"latest_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -82,12 +85,22 @@ func (x *FunctionLogRequest) GetMaxBytes() uint64 {
 	return 0
 }
 
+func (x *FunctionLogRequest) GetLatestErrors() bool {
+	if x != nil {
+		return x.LatestErrors
+	}
+	return false
+}
+
 type FunctionLogResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Calls         []*LoggedCall          `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`           // sorted by the time at which they ended
-	Next          []*LogPosition         `protobuf:"bytes,2,rep,name=next,proto3" json:"next,omitempty"`             // `after` of the next request
-	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`            // more calls are available now
-	Silent        []uint64               `protobuf:"varint,4,rep,packed,name=silent,proto3" json:"silent,omitempty"` // stores of nodes that did not answer
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Calls  []*LoggedCall          `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`           // sorted by the time at which they ended
+	Next   []*LogPosition         `protobuf:"bytes,2,rep,name=next,proto3" json:"next,omitempty"`             // `after` of the next request
+	More   bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`            // more calls are available now
+	Silent []uint64               `protobuf:"varint,4,rep,packed,name=silent,proto3" json:"silent,omitempty"` // stores of nodes that did not answer
+	// of_app confirms that the request was for the log of an app. A node of an earlier release takes "APP:*" for the name
+	// of a function, and finds no calls.
+	OfApp         bool `protobuf:"varint,5,opt,name=of_app,json=ofApp,proto3" json:"of_app,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,11 +163,18 @@ func (x *FunctionLogResponse) GetSilent() []uint64 {
 	return nil
 }
 
+func (x *FunctionLogResponse) GetOfApp() bool {
+	if x != nil {
+		return x.OfApp
+	}
+	return false
+}
+
 // LogPosition is a position in a node's log of a function.
 type LogPosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	Run           uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`       // identifies the log; a node begins a new one when it starts
+	Run           uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`       // identifies the log of one function; a node begins a new one when it starts
 	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"` // of the last call that was returned
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -229,6 +249,7 @@ type LoggedCall struct {
 	Keyspaces     []string `protobuf:"bytes,12,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // for a procedure: the names and patterns of those that it could read
 	Caller        string   `protobuf:"bytes,13,opt,name=caller,proto3" json:"caller,omitempty"`       // for a function that accesses no data: the user who called it
 	Failure       string   `protobuf:"bytes,14,opt,name=failure,proto3" json:"failure,omitempty"`     // the kind of the error, as in FunctionStats.errors; empty: none, or the node runs an earlier release
+	Function      string   `protobuf:"bytes,15,opt,name=function,proto3" json:"function,omitempty"`   // empty: the node runs an earlier release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,24 +382,33 @@ func (x *LoggedCall) GetFailure() string {
 	return ""
 }
 
+func (x *LoggedCall) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
 var File_locus_v1_function_log_proto protoreflect.FileDescriptor
 
 const file_locus_v1_function_log_proto_rawDesc = "" +
 	"\n" +
-	"\x1blocus/v1/function_log.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"r\n" +
+	"\x1blocus/v1/function_log.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x97\x01\n" +
 	"\x12FunctionLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x05after\x18\x02 \x03(\v2\x15.locus.v1.LogPositionR\x05after\x12\x1b\n" +
-	"\tmax_bytes\x18\x03 \x01(\x04R\bmaxBytes\"\x98\x01\n" +
+	"\tmax_bytes\x18\x03 \x01(\x04R\bmaxBytes\x12#\n" +
+	"\rlatest_errors\x18\x04 \x01(\bR\flatestErrors\"\xaf\x01\n" +
 	"\x13FunctionLogResponse\x12*\n" +
 	"\x05calls\x18\x01 \x03(\v2\x14.locus.v1.LoggedCallR\x05calls\x12)\n" +
 	"\x04next\x18\x02 \x03(\v2\x15.locus.v1.LogPositionR\x04next\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x16\n" +
-	"\x06silent\x18\x04 \x03(\x04R\x06silent\"R\n" +
+	"\x06silent\x18\x04 \x03(\x04R\x06silent\x12\x15\n" +
+	"\x06of_app\x18\x05 \x01(\bR\x05ofApp\"R\n" +
 	"\vLogPosition\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"\xfe\x02\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"\x9a\x03\n" +
 	"\n" +
 	"LoggedCall\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x1f\n" +
@@ -396,7 +426,8 @@ const file_locus_v1_function_log_proto_rawDesc = "" +
 	"\x04span\x18\v \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1c\n" +
 	"\tkeyspaces\x18\f \x03(\tR\tkeyspaces\x12\x16\n" +
 	"\x06caller\x18\r \x01(\tR\x06caller\x12\x18\n" +
-	"\afailure\x18\x0e \x01(\tR\afailureB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\afailure\x18\x0e \x01(\tR\afailure\x12\x1a\n" +
+	"\bfunction\x18\x0f \x01(\tR\bfunctionB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_function_log_proto_rawDescOnce sync.Once

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 )
 
 // functionStateTimeout bounds how long a node may take to report the state of a function.
@@ -132,12 +133,15 @@ const (
 	functionLogTimeout = time.Second
 )
 
-// FunctionLog returns what all nodes have kept of a function's log, after the positions of the request.
+// FunctionLog returns what all nodes have kept of the log of a function or an app, after the positions of the
+// request.
 func (s *Service) FunctionLog(ctx context.Context, req *locuspb.FunctionLogRequest) (*locuspb.FunctionLogResponse, error) {
 	if req.Name == "" {
 		return nil, &api.InvalidArgumentError{Reason: "the log of a function needs the function's name"}
 	}
-	if len(req.After) == 0 { // a client that follows a log may go on after the function was removed
+	// A client that follows a log may go on after the function was removed. An app's log includes removed functions.
+	_, ofApp := functions.AppOfLog(req.Name)
+	if len(req.After) == 0 && !ofApp {
 		if err := s.Functions.Exists(ctx, req.Name); err != nil {
 			return nil, err
 		}
@@ -145,15 +149,18 @@ func (s *Service) FunctionLog(ctx context.Context, req *locuspb.FunctionLogReque
 	ctx, cancel := context.WithTimeout(ctx, functionLogTimeout)
 	defer cancel()
 	each := maxLogAnswer / max(1, len(s.Map.Nodes()))
-	resp := &locuspb.FunctionLogResponse{}
+	resp := &locuspb.FunctionLogResponse{OfApp: ofApp}
 	answered := make(map[uint64]bool)
 	for _, n := range s.functionStates(ctx, &locuspb.FunctionStateRequest{
-		Name: req.Name, Log: &locuspb.FunctionLogRequest{Name: req.Name, After: req.After, MaxBytes: uint64(each)},
+		Name: req.Name, Log: &locuspb.FunctionLogRequest{
+			Name: req.Name, After: req.After, MaxBytes: uint64(each), LatestErrors: req.LatestErrors,
+		},
 	}) {
-		if n.state == nil {
+		// A node of an earlier release has not understood the request for an app's log, so its calls are missing too.
+		log := n.state.GetLog()
+		if n.state == nil || log.GetOfApp() != ofApp {
 			resp.Silent = append(resp.Silent, uint64(n.store))
 		}
-		log := n.state.GetLog()
 		resp.Calls = append(resp.Calls, log.GetCalls()...)
 		resp.Next = append(resp.Next, log.GetNext()...)
 		resp.More = resp.More || log.GetMore()

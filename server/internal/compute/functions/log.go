@@ -36,15 +36,25 @@ type Logs struct {
 	mu    sync.Mutex
 	by    map[string]*functionLog
 	bytes int
+	added uint64 // calls of all functions
 }
 
 // functionLog holds the latest calls of one function that have logged something, or failed. Each outcome has its own
 // queue, so that a flood of successes or of the function's own errors does not push out a rare crash.
 type functionLog struct {
-	run    uint64                    // random id of this log: after a restart the numbers start at 1 again
-	last   uint64                    // number of the newest call
-	queues [failures + 1]loggedCalls // by kind of failure, and then the successes
+	run    uint64 // random id of this log: after a restart the numbers start at 1 again
+	last   uint64 // number of the newest call
+	queues [outcomes]loggedCalls
 }
+
+// The outcomes are the kinds of failure, and these.
+const (
+	succeeded = failures + iota
+	// failedWithoutCode is an error that a function has passed on, such as an exception that it did not catch. It is
+	// kept apart from the errors with a code, with which functions routinely refuse calls.
+	failedWithoutCode
+	outcomes
+)
 
 func (l *functionLog) bytes() (n int) {
 	for i := range l.queues {
@@ -60,7 +70,8 @@ type loggedCalls struct {
 }
 
 type numberedCall struct {
-	number uint64
+	number uint64 // among the calls of its function
+	order  uint64 // among the calls of all functions
 	*locuspb.LoggedCall
 }
 
@@ -91,13 +102,17 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 	if !worthKeeping(l, err) {
 		return
 	}
+	c.Function = function
 	c.StoreId = uint64(f.store)
 	c.UnixMillis = time.Now().UnixMilli()
 	c.Lines = l.Lines()
-	outcome := failures
+	outcome := succeeded
 	if err != nil {
 		outcome = failureOf(err)
 		c.Error, c.Failure = api.Text(err.Error()), failureNames[outcome]
+	}
+	if own, ok := errors.AsType[*api.FunctionError](err); ok && own.Code == 0 {
+		outcome = failedWithoutCode
 	}
 	c.Span = proto.CloneOf(c.Span) // it may be a part of a large request
 	f.mu.Lock()
@@ -111,7 +126,8 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 		f.by[function] = log
 	}
 	log.last++
-	log.queues[outcome].push(numberedCall{log.last, c})
+	f.added++
+	log.queues[outcome].push(numberedCall{log.last, f.added, c})
 	f.bytes += loggedBytes(c)
 	f.shorten(log, maxFunctionLog)
 	if f.bytes <= maxFunctionLogs {
@@ -202,37 +218,72 @@ func loggedBytes(c *locuspb.LoggedCall) int {
 	return n
 }
 
-// read returns the calls after a position on this node, the oldest first.
+// AppOfLog returns the app in the name of a log such as "shop:*", which has the calls of all its functions.
+func AppOfLog(name string) (app string, ok bool) { return strings.CutSuffix(name, ":*") }
+
+// read returns the calls of a function or an app on this node, after the positions of the request and the oldest first.
+// Each function has a position of its own, so that a reader learns whose calls it has missed.
 func (f *Logs) read(req *locuspb.FunctionLogRequest) *locuspb.FunctionLogResponse {
 	resp := &locuspb.FunctionLogResponse{}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	log := f.by[req.Name]
-	if log == nil {
-		return resp
-	}
-	next := &locuspb.LogPosition{StoreId: uint64(f.store), Run: log.run}
+	_, resp.OfApp = AppOfLog(req.Name)
+	after := make(map[uint64]uint64) // by run
 	for _, p := range req.After {
-		if p.StoreId == next.StoreId && p.Run == next.Run {
-			next.Number = min(p.Number, log.last)
+		if p.StoreId == uint64(f.store) {
+			after[p.Run] = p.Number
 		}
 	}
+
+	// The kept calls never change, so they are sorted without the lock, for which calls of functions wait.
 	var calls []numberedCall
-	for i := range log.queues {
-		calls = append(calls, log.queues[i].after(next.Number)...)
+	next := make(map[string]*locuspb.LogPosition)
+	f.mu.Lock()
+	for name, log := range f.named(req.Name) {
+		p := &locuspb.LogPosition{StoreId: uint64(f.store), Run: log.run, Number: min(after[log.run], log.last)}
+		next[name] = p
+		resp.Next = append(resp.Next, p)
+		for kind, q := range log.queues {
+			if !req.LatestErrors {
+				calls = append(calls, q.after(p.Number)...)
+			} else if failure(kind) != succeeded && len(q.calls) > 0 {
+				calls = append(calls, q.calls[len(q.calls)-1])
+			}
+		}
 	}
-	slices.SortFunc(calls, func(a, b numberedCall) int { return cmp.Compare(a.number, b.number) })
+	f.mu.Unlock()
+	slices.SortFunc(calls, func(a, b numberedCall) int { return cmp.Compare(a.order, b.order) })
+	if req.LatestErrors { // if they do not all fit, the oldest are left out
+		slices.Reverse(calls)
+	}
+
 	size := 0
 	for _, c := range calls {
 		if size += loggedBytes(c.LoggedCall); size > int(req.MaxBytes) && len(resp.Calls) > 0 {
 			resp.More = true
 			break
 		}
-		resp.Calls = append(resp.Calls, withMissing(c.LoggedCall, c.number-next.Number-1))
-		next.Number = c.number
+		if !req.LatestErrors {
+			p := next[c.Function]
+			c.LoggedCall = withMissing(c.LoggedCall, c.number-p.Number-1)
+			p.Number = c.number
+		}
+		resp.Calls = append(resp.Calls, c.LoggedCall)
 	}
-	resp.Next = []*locuspb.LogPosition{next}
 	return resp
+}
+
+// named returns the log of a function, or the logs of an app, by function. REQUIRES: mu.
+func (f *Logs) named(name string) map[string]*functionLog {
+	logs := make(map[string]*functionLog)
+	if app, ok := AppOfLog(name); ok {
+		for function, log := range f.by {
+			if strings.HasPrefix(function, app+":") {
+				logs[function] = log
+			}
+		}
+	} else if f.by[name] != nil {
+		logs[name] = f.by[name]
+	}
+	return logs
 }
 
 // withMissing returns a call that says how many calls before it are missing. If there are any it is a copy, because all

@@ -132,7 +132,8 @@ func TestFailuresKeepRoom(t *testing.T) {
 	}
 }
 
-// TestACrashOutlastsAFlood: neither a function's own refusals, nor other failures, nor successes push out its one panic.
+// TestACrashOutlastsAFlood: neither a function's own refusals, nor other failures, nor successes push out its one panic,
+// or its one error without a code.
 func TestACrashOutlastsAFlood(t *testing.T) {
 	f := &Logs{}
 	add := func(err error) {
@@ -142,6 +143,7 @@ func TestACrashOutlastsAFlood(t *testing.T) {
 	}
 	add(nil)
 	add(&api.FunctionError{Code: trapCode, Message: "panic"})
+	add(&api.FunctionError{Message: "not caught"})
 	for range 2000 {
 		add(&api.FunctionError{Code: 1, Message: "seat taken"})
 		add(&api.FuelError{})
@@ -150,6 +152,7 @@ func TestACrashOutlastsAFlood(t *testing.T) {
 	calls := f.read(&locuspb.FunctionLogRequest{Name: "a", MaxBytes: maxFunctionLogs}).Calls
 	require.Equal(t, "trap", calls[0].Failure)
 	require.EqualValues(t, 1, calls[0].Missing)
+	require.Contains(t, calls[1].Error, "not caught")
 	last := calls[len(calls)-3:]
 	require.Equal(t, []string{"function", "fuel", ""}, []string{last[0].Failure, last[1].Failure, last[2].Failure})
 }
@@ -180,4 +183,51 @@ func TestErrorHasLog(t *testing.T) {
 	}
 	own.Message = strings.Repeat("m", 4000)
 	require.Empty(t, WithLog(own, l).(*api.FunctionError).Log)
+}
+
+// TestLogOfAnApp: the log of an app has the calls of its functions in their order, in whatever portions it is read. A
+// chatty function loses only its own calls.
+func TestLogOfAnApp(t *testing.T) {
+	f := &Logs{store: 3}
+	var added uint32
+	add := func(function string, err error) {
+		l := &host.Log{Context: context.Background()}
+		l.Write("word")
+		added++
+		f.Add(function, l, &locuspb.LoggedCall{Version: added}, err)
+	}
+	const chatter = 5000
+	add("shop:rare", &api.FuelError{})
+	add("shop-eu:other", &api.FuelError{})
+	add("shop", &api.FuelError{})
+	for i := range chatter {
+		add("shop:chatty", nil)
+		if i%1000 == 999 {
+			add("shop:rare", &api.FunctionError{Code: 1})
+		}
+	}
+
+	calls := make(map[string]uint64)
+	missing := make(map[string]uint64)
+	var last uint32
+	req := &locuspb.FunctionLogRequest{Name: "shop:*", MaxBytes: 5000}
+	for more := true; more; {
+		got := f.read(req)
+		require.True(t, got.OfApp)
+		for _, c := range got.Calls {
+			require.Greater(t, c.Version, last)
+			last = c.Version
+			calls[c.Function] += 1 + c.Missing
+			missing[c.Function] += c.Missing
+		}
+		req.After, more = got.Next, got.More
+	}
+	require.Equal(t, map[string]uint64{"shop:rare": 6, "shop:chatty": chatter}, calls)
+	require.Zero(t, missing["shop:rare"])
+	require.NotZero(t, missing["shop:chatty"])
+	require.Empty(t, f.read(req).Calls)
+
+	latest := f.read(&locuspb.FunctionLogRequest{Name: "shop:*", MaxBytes: 5000, LatestErrors: true}).Calls
+	require.Len(t, latest, 2, "one of each kind")
+	require.Equal(t, []uint32{added, 1}, []uint32{latest[0].Version, latest[1].Version})
 }

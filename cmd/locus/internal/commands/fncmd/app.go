@@ -44,7 +44,7 @@ func AppCommand(env *cli.Env) *cobra.Command {
 		return cli.Removal{Action: "drop", Keyspace: args[0], Span: db.Keyspace(args[0]).All()}, err
 	}, env.WithoutDeadline, prepare)
 
-	return cli.CommandGroup("app", "List, inspect and drop apps", show.Example, list, show, resume, drop)
+	return cli.CommandGroup("app", "List, inspect and drop apps", show.Example, list, show, appLogs(env), resume, drop)
 }
 
 func resumeApp(ctx context.Context, env *cli.Env, db *client.DB, name string) error {

@@ -15,14 +15,19 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
-// followPause is the time between two polls of a log that is followed.
-const followPause = 500 * time.Millisecond
+const (
+	// followPause is the time between two polls of a log that is followed.
+	followPause = 500 * time.Millisecond
+	// maxSortedCalls bounds the calls that wait to be sorted. Three nodes keep at most so many.
+	maxSortedCalls = 100_000
+)
 
 func functionLogs(env *cli.Env) *cobra.Command {
-	var follow, failed, crashed bool
 	c := &cobra.Command{
 		Use: "logs NAME[@VERSION]", Short: "Print what the latest calls of a function have logged, on all nodes",
 		Long: "Print what the latest calls of a function have logged, on all nodes: for each line the time, the node's store, the version,\n" +
@@ -32,15 +37,37 @@ func functionLogs(env *cli.Env) *cobra.Command {
 		Example: "  locus fn logs transfer\n  locus fn logs transfer@3 --follow\n  locus fn logs transfer --output json",
 		Args:    cli.ExactArgs(1),
 	}
+	return logCommand(env, c, func(arg string) (*logReader, error) {
+		name, version, err := cli.NameAndVersion(arg)
+		return &logReader{name: name, version: version}, err
+	})
+}
+
+func appLogs(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "logs APP", Short: "Print the errors, stacks and logs of all functions of an app, from all nodes",
+		Long: "Print the errors, stacks and logs of all functions of an app, from all nodes, in the order of time.\n" +
+			"This includes later calls, triggers, schedules, jobs and removed functions. The lines are those of\n" +
+			"\"locus fn logs\", with the function after the node's store.",
+		Example: "  locus app logs tickets --follow\n  locus app logs tickets --crashed",
+		Args:    cli.ExactArgs(1),
+	}
+	return logCommand(env, c, func(app string) (*logReader, error) { return &logReader{app: app}, nil })
+}
+
+// logCommand completes a command that prints a log. choose returns a reader that names the log of an argument.
+func logCommand(env *cli.Env, c *cobra.Command, choose func(arg string) (*logReader, error)) *cobra.Command {
+	var follow, failed, crashed bool
 	c.Flags().BoolVar(&failed, "failed", false, "only calls that failed, for any reason")
 	c.Flags().BoolVar(&crashed, "crashed", false, "only calls that panicked, trapped or exceeded a limit, and not errors that the function returned")
 	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new log lines until Ctrl-C")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
-		name, version, err := cli.NameAndVersion(args[0])
+		l, err := choose(args[0])
+		l.Env = env
+		l.failed, l.crashed = failed || crashed, crashed
 		return func(ctx context.Context, db *client.DB) error {
-			l := &logReader{Env: env, name: name, version: version, failed: failed || crashed, crashed: crashed}
 			if !follow {
-				return l.read(ctx, db)
+				return l.readOnce(ctx, db)
 			}
 			return l.follow(ctx, db)
 		}, err
@@ -79,24 +106,36 @@ func escapedOnce(text string) string {
 	return strings.Join(parts, `\`)
 }
 
-// logReader prints the log of a function.
+// logReader prints the log of a function, or that of an app.
 type logReader struct {
 	*cli.Env
-	name    string
-	label   string    // names the function in the output, if that has the logs of several
-	since   time.Time // leave out earlier calls
-	version uint32    // 0: all
-	failed  bool      // leave out calls that succeeded
-	crashed bool      // also leave out those that are known to have failed without a crash
-	last    *client.FunctionLog
-	known   bool   // the function has or had this version
-	warned  string // the latest warning that was printed
+	app      string // if set, name is not
+	name     string
+	label    string    // names the function in the output, if that has the logs of several
+	since    time.Time // leave out earlier calls
+	version  uint32    // 0: all
+	failed   bool      // leave out calls that succeeded
+	crashed  bool      // also leave out those that are known to have failed without a crash
+	last     *client.FunctionLog
+	known    bool   // the app exists, or the function has or had this version
+	failures int    // failed calls that were printed
+	warned   string // the latest warning that was printed
+}
+
+// readOnce prints the log as it is now. For an app it then points out the failures, which other lines may have pushed
+// off the screen.
+func (l *logReader) readOnce(ctx context.Context, db *client.DB) error {
+	err := l.read(ctx, db)
+	if l.app != "" && l.failures > 0 && !l.failed && !l.JSON() {
+		fmt.Fprintf(l.Err, "%d of these calls failed; --failed lists only those\n", l.failures)
+	}
+	return err
 }
 
 // read prints the entries that are newer than the last answer.
 func (l *logReader) read(ctx context.Context, db *client.DB) error {
 	for {
-		log, err := db.FunctionLog(ctx, l.name, l.last)
+		log, err := l.fetch(ctx, db)
 		if err != nil {
 			return err
 		}
@@ -112,13 +151,46 @@ func (l *logReader) read(ctx context.Context, db *client.DB) error {
 		_, silent := cli.StoreList(log.Silent, "results are missing from unresponsive nodes:%s")
 		l.warn(silent)
 		if !log.More {
-			return l.checkVersion(ctx, db)
+			return l.checkExists(ctx, db)
 		}
 	}
 }
 
-// checkVersion fails if the log is empty because the version never existed. A removed version may still have a log.
-func (l *logReader) checkVersion(ctx context.Context, db *client.DB) error {
+// fetch returns the next calls, sorted by time. It joins the answers that are available now, because each node ends its
+// part of an answer at a different time.
+func (l *logReader) fetch(ctx context.Context, db *client.DB) (*client.FunctionLog, error) {
+	var calls []client.LoggedCall
+	for log := l.last; ; {
+		var err error
+		if l.app != "" {
+			log, err = db.AppLog(ctx, l.app, log)
+		} else {
+			log, err = db.FunctionLog(ctx, l.name, log)
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		calls = append(calls, log.Calls...)
+		if !log.More || len(calls) > maxSortedCalls {
+			slices.SortStableFunc(calls, func(a, b client.LoggedCall) int { return a.Time.Compare(b.Time) })
+			log.Calls = calls
+			return log, nil
+		}
+	}
+}
+
+// checkExists fails if the log is empty because the app or the version never existed. One that was removed may still
+// have a log.
+func (l *logReader) checkExists(ctx context.Context, db *client.DB) error {
+	if !l.known && l.app != "" {
+		// Other errors are ignored, because the log can be read without the app's data.
+		if _, err := appclient.Read(ctx, db, l.app); errors.Is(err, appclient.ErrNoApp) {
+			l.last = nil // which ends a log that is followed
+			return err
+		}
+		l.known = true
+	}
 	if l.known || l.version == 0 {
 		return nil
 	}
@@ -189,17 +261,26 @@ func (l *logReader) print(c client.LoggedCall) error {
 	} else if l.failed && c.Error == "" || l.crashed && c.Failure != "" { // nodes of earlier releases don't name the kind
 		return nil
 	}
+	if c.Error != "" {
+		l.failures++
+	}
+	label := l.label
+	if l.app != "" {
+		label = c.Function
+	}
 	key := ""
 	if c.ID != "" {
 		key = l.Keys().Text(c.Key)
 	}
 	if l.JSON() {
 		return output.JSONLine(l.Out, LoggedJSON{
-			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Failure, c.Missing, l.label,
+			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Failure, c.Missing, label,
 		})
 	}
 	where := "-"
 	switch {
+	case l.app != "" && string(c.Key) == appfmt.Reserved: // the home of all calls without a partition says nothing
+		where = shortCall(c.ID)
 	case c.ID != "" && c.Keyspace+key != "":
 		where = c.Keyspace + "/" + key + " " + shortCall(c.ID)
 	case c.Range != 0:
@@ -209,8 +290,8 @@ func (l *logReader) print(c client.LoggedCall) error {
 	if c.Version != 0 {
 		version = "v" + strconv.FormatUint(uint64(c.Version), 10)
 	}
-	if l.label != "" {
-		version = l.label + " " + version
+	if label != "" {
+		version = label + " " + version
 	}
 	head := fmt.Sprintf("%s s%d %s %s: ", c.Time.UTC().Format("2006-01-02T15:04:05.000Z"), c.Node, version, where)
 	var text strings.Builder
