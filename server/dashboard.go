@@ -18,6 +18,9 @@ func serveDashboard(mux *http.ServeMux, n *node, guard func(http.Handler) http.H
 	mux.Handle("GET /{$}", guard(n.page))
 	mux.Handle("GET /cluster.json", guard(n.page))
 	mux.Handle("GET /history.json", guard(web.History(newHistoryCollector(n).Collect)))
+	mux.Handle("GET /app.json", guard(web.Apps(func(r *http.Request) (*client.DB, func(), error) {
+		return n.doorClient.Acquire(r.Context(), httpdoor.CallerOf(r))
+	})))
 	mux.Handle("GET /readable.json", guard(web.Readable(func(r *http.Request) (client.Identity, error) {
 		db, release, err := n.doorClient.Acquire(r.Context(), httpdoor.CallerOf(r))
 		if err != nil {

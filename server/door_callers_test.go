@@ -198,6 +198,7 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"", "GET /cluster.json", everyUser},
 		{"", "GET /history.json", everyUser},
 		{"", "GET /readable.json", everyUser},
+		{"", "GET /app.json", everyUser},
 		{"", "GET /metrics", everyUser},
 		{"", "GET /debug/pprof/", "admin"},
 		{"", "GET /debug/pprof/heap", "admin"},

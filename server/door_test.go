@@ -59,7 +59,7 @@ func TestLoopbackWithTLSNeedsToken(t *testing.T) {
 		})
 		expect := func(token string, status int, says string) {
 			t.Helper()
-			for _, path := range []string{"/", "/cluster.json", "/history.json", "/readable.json", "/v1/kv/default", "/v1/keyspaces"} {
+			for _, path := range []string{"/", "/cluster.json", "/history.json", "/readable.json", "/app.json", "/v1/kv/default", "/v1/keyspaces"} {
 				r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.HTTPAddr()+path, nil)
 				require.NoError(t, err)
 				if token != "" {

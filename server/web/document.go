@@ -20,7 +20,10 @@ var files embed.FS
 // modules are the scripts, each after those that it imports. They become a single module without their import lines, so
 // their top-level names must differ, and an import must be one line that renames nothing.
 var (
-	modules    = []string{"text", "dom", "bytes", "json", "api", "scope", "keys", "query", "graphs", "map", "overview", "activity", "apps", "page"}
+	modules = []string{
+		"text", "dom", "bytes", "json", "api", "scope", "keys", "query", "graphs", "map", "overview", "activity", "apps",
+		"rows", "app", "page",
+	}
 	importLine = regexp.MustCompile(`(?m)^import .*\n`)
 )
 

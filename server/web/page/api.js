@@ -123,6 +123,16 @@ export const listActivity = async (limit) => (await request(`activity?limit=${li
 export const listAll = async (what, limit) => (await request(limit ? `${what}?limit=${limit}` : what, { signal: AbortSignal.timeout(15000) })).json();
 
 /**
+ * describeApp returns app.json: the state of an app or, without a name, the names of all apps.
+ * @type {(name: string) => Promise<any>}
+ */
+export async function describeApp(name) {
+  const answer = await ask(`app.json?${new URLSearchParams({ name })}`, { signal: AbortSignal.timeout(15000) });
+  if (!answer.ok) throw new Error((await answer.text()).trim());
+  return answer.json();
+}
+
+/**
  * tablePage returns the JSON text of some records of a table, and the cursor of the next page.
  * @type {(name: string, cursor: string, signal: AbortSignal) => Promise<string>}
  */

@@ -1,6 +1,6 @@
-// The tab Applications: the tables, queues, functions of apps and locks that the viewer may read.
+// The tab Applications: links to the pages of apps, and the tables, queues, functions of apps and locks that the viewer may read.
 
-import { Requests, listAll, scanRecords, tablePage } from "./api.js";
+import { Requests, describeApp, listAll, scanRecords, tablePage } from "./api.js";
 import { encode, printable, visible } from "./bytes.js";
 import { $, failure, h, onButton, show, table, userText } from "./dom.js";
 import { elementsOf, memberOf } from "./json.js";
@@ -44,6 +44,7 @@ const panels = [{
 /** refreshApps asks for the lists and shows them, if the tab is open. */
 export async function refreshApps() {
   if ($("apps").hidden) return;
+  const links = refreshLinks();
   await Promise.all(panels.map(async (p) => {
     const content = await (p.name === "functions" ? appFunctions() : listAll(p.name, 200)).then((answer) => [
       answer[p.name].length === 0 ? h("p", { class: "hint" }, p.empty) : table(p.name, answer[p.name].map((/** @type {any} */ item) => ({
@@ -54,6 +55,14 @@ export async function refreshApps() {
     ], (e) => failure(messageOf(e)));
     show($(p.id ?? p.name), h("h2", {}, p.title), content);
   }));
+  await links;
+}
+
+async function refreshLinks() {
+  const content = await describeApp("").then(
+    (/** @type {string[]} */ names) => names.sort().map((name) => h("a", { href: `#/apps/${name}` }, userText(name))),
+    (e) => [failure(messageOf(e))]);
+  show($("app-links"), content.length > 0 && [h("h2", {}, "Apps"), content]);
 }
 
 const appFunctions = () => listAll("functions").then((answer) =>

@@ -108,6 +108,12 @@ export function table(caption, rows, style) {
 export const meter = (part, ...text) => h("span", { class: "meter", "--part": `${Math.round(Math.min(1, part) * 100)}%` }, ...text);
 
 /**
+ * figure is a card with one large value.
+ * @type {(label: string, value: string, more: string) => Content}
+ */
+export const figure = (label, value, more) => h("div", { class: "figure" }, h("span", {}, label), h("b", {}, value), " ", h("small", {}, more));
+
+/**
  * term is an entry of a description list.
  * @type {(label: string, ...of: Content[]) => Content}
  */

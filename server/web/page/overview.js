@@ -1,6 +1,6 @@
 // The overview: the cluster's figures, nodes, ranges, functions and jobs.
 
-import { $, h, meter, onButton, show, table, term, userText } from "./dom.js";
+import { $, figure, h, meter, onButton, show, table, term, userText } from "./dom.js";
 import { requestsNow } from "./graphs.js";
 import { RangeMap, differing, fewReplicas, hottest, served, unserved } from "./map.js";
 import { bytes, clockOffset, count, duration, plural, rate, storeName, sum } from "./text.js";
@@ -56,8 +56,6 @@ export function renderFigures() {
   if (!cluster) return; // the graphs have arrived first
   const up = cluster.nodes.filter((n) => n.state === "up").length;
   const others = cluster.nodes.length - up;
-  /** @type {(label: string, value: string, more: string) => Content} */
-  const figure = (label, value, more) => h("div", { class: "figure" }, h("span", {}, label), h("b", {}, value), " ", h("small", {}, more));
   const users = cluster.keyspaces.filter((k) => !k.own);
   show($("figures"),
     figure("Nodes", count(up), others ? `up, ${others} not` : "up"),

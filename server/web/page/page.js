@@ -2,6 +2,7 @@
 
 import { refreshActivity } from "./activity.js";
 import { ask } from "./api.js";
+import { openApp, refreshApp, renderCalls } from "./app.js";
 import { refreshApps } from "./apps.js";
 import { $, h, show } from "./dom.js";
 import { refreshGraphs } from "./graphs.js";
@@ -25,7 +26,7 @@ let taken = 0; // when the cluster was in that state, in milliseconds of perform
 let problem = ""; // why there is no newer answer
 let tab = "overview";
 let grantsKnown = false;
-/** @type {Map<string, number>} calls of functions at the last answer */
+/** @type {Map<string, {calls: number, seconds: number}>} the counters of functions at the last answer */
 const before = new Map();
 
 // refresh asks for an answer, shows it, and returns the time until the next question. After slow answers that is longer.
@@ -61,8 +62,10 @@ function accept(next, at) {
   const seconds = (at - taken) / 1000;
   for (const f of next.functions) {
     const key = `${f.version} ${f.name}`, last = before.get(key);
-    f.rate = last === undefined || last > f.calls ? 0 : (f.calls - last) / seconds;
-    before.set(key, f.calls);
+    const base = last && last.calls <= f.calls ? last : f; // counters drop when a node restarts or does not answer
+    f.rate = (f.calls - base.calls) / seconds || 0;
+    f.busy = Math.max(0, f.seconds - base.seconds) / seconds || 0;
+    before.set(key, f);
   }
   latest = next;
   taken = at;
@@ -74,6 +77,7 @@ function render() {
   if (!latest) return;
   show($("cluster"), "cluster ", h("code", { title: latest.cluster }, latest.cluster.slice(0, 8)), ` · node ${storeName(latest.store)} · ${latest.version}`);
   if (tab === "overview") renderOverview(latest);
+  else if (tab === "app") renderCalls(latest.functions);
   else if (grantsKnown) offerKeyspaces(latest.keyspaces.filter((k) => !k.own).toSorted(busiestFirst).map((k) => k.name));
 }
 
@@ -113,14 +117,17 @@ function renderState() {
 
 /** switchTab shows the tab that the URL's fragment names. */
 async function switchTab() {
-  tab = ["keys", "query", "apps", "activity"].find((name) => location.hash === `#/${name}`) ?? "overview";
+  const named = /^#\/apps\/(.+)/.exec(location.hash)?.[1]; // the name of an app needs no escapes
+  tab = named ? "app" : ["keys", "query", "apps", "activity"].find((name) => location.hash === `#/${name}`) ?? "overview";
+  $("app").hidden = !named;
   for (const name of ["overview", "keys", "query", "apps", "activity"]) {
     $(name).hidden = name !== tab;
-    $(`tab-${name}`).setAttribute("aria-current", name === tab ? "page" : "false");
+    $(`tab-${name}`).setAttribute("aria-current", name === (named ? "apps" : tab) ? "page" : "false");
   }
   $("data").hidden = tab !== "keys" && tab !== "query";
   $("browse").hidden = tab !== "keys";
   if (tab === "overview") return render();
+  if (named) return openApp(named).then(render);
   if (tab === "apps") return refreshApps();
   if (tab === "activity") return refreshActivity();
   if (tab === "keys" && $("records").hidden) browse();
@@ -170,5 +177,6 @@ show($("state"), h("div", { class: "state" }, "Asking the cluster …"));
 setInterval(() => document.hidden || renderFreshness(), 1000);
 poll(refresh);
 poll(() => refreshApps().then(() => graphsEvery));
+poll(() => refreshApp().then(() => graphsEvery));
 poll(() => refreshActivity().then(() => graphsEvery));
 poll(() => refreshGraphs().then(renderFigures).then(() => graphsEvery));

@@ -1,4 +1,4 @@
-// The types of cluster.json, whose fields state.go, ranges.go and jobs.go describe.
+// The types of cluster.json and app.json, whose fields state.go, ranges.go, jobs.go and app.go describe.
 
 /**
  * @typedef {object} ClusterState
@@ -33,14 +33,33 @@
  */
 
 /**
- * The page adds rate.
- * @typedef {Record<"version" | "calls" | "seconds" | "rate", number>
+ * The page adds rate, and busy: the seconds that calls have run per second.
+ * @typedef {Record<"version" | "calls" | "seconds" | "rate" | "busy", number>
  *   & {name: string, active: boolean, failures?: Record<string, number>}} FunctionVersion
  */
 
 /**
  * @typedef {Record<"id" | "owner" | "keyspace" | "work" | "state" | "trouble", string>
  *   & Record<"visited" | "total" | "changed" | "skipped", number> & {ended: boolean}} Job
+ */
+
+/**
+ * @template T
+ * @typedef {{items: T[], more: boolean, problem: string}} Part
+ */
+
+/**
+ * @typedef {Record<"function" | "key" | "error", string> & {due: number}} Task
+ * @typedef {object} App
+ * @property {string} module
+ * @property {boolean} unfinished
+ * @property {string[] | null} outages
+ * @property {Record<string, {key: string[], fields?: string[]}>} tables
+ * @property {{name: string, kind: string, paused: boolean}[]} functions
+ * @property {Part<{function: string, time: number, store: number, message: string, lines: string[] | null}>} errors
+ * @property {number[] | null} silent
+ * @property {Part<Task>} later
+ * @property {Part<Task>} dead
  */
 
 export {};
