@@ -74,7 +74,9 @@ func (db *DB) AppErrors(ctx context.Context, app string) (*FunctionLog, error) {
 }
 
 // readAppLog is readLog with a check that the node has understood the request.
-func (db *DB) readAppLog(ctx context.Context, req *locuspb.FunctionLogRequest, after *FunctionLog) (*FunctionLog, error) {
+func (db *DB) readAppLog(
+	ctx context.Context, req *locuspb.FunctionLogRequest, after *FunctionLog,
+) (*FunctionLog, error) {
 	log, err := db.readLog(ctx, req, after)
 	misunderstood := err == nil && !log.ofApp
 	if misunderstood || errors.As(err, new(*FunctionNotFoundError)) {

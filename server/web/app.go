@@ -33,7 +33,8 @@ type app struct {
 	Dead       partial[task]          `json:"dead"`
 }
 
-// partial is a list that the page can do without, because the viewer may lack the permission or a range may be unavailable.
+// partial is a list that the page can do without, because the viewer may lack the permission or a range may be
+// unavailable.
 type partial[T any] struct {
 	Items   []T    `json:"items"`
 	More    bool   `json:"more"`    // the list was cut
@@ -138,7 +139,8 @@ func activeFunctions(a *appclient.App) []appFunction {
 	return out
 }
 
-// latestErrors returns the nodes' latest failures of each function and kind, so that a frequent error hides no other one.
+// latestErrors returns the nodes' latest failures of each function and kind, so that a frequent error hides no
+// other one.
 func latestErrors(ctx context.Context, db *client.DB, name string) (partial[loggedError], []client.StoreID) {
 	log, err := db.AppErrors(ctx, name)
 	if err != nil {

@@ -14,7 +14,9 @@
 // asks, nothing is done.
 //
 // The page only reads. This package serves no records: the browser requests them from the HTTP API with the viewer's
-// credentials, and app.json is read with those too, so the page can show nothing that the commands could not. Keys, values and names are users' text, and the script
-// makes nothing but text of them. Its Content-Security-Policy allows this one script and style, no HTML from strings, and
-// connections to this node alone. Who may see the page is decided by the server that mounts it.
+// credentials, and app.json is read with those too, so the page can show nothing that the commands could not.
+// Keys, values and names are users' text, and the script makes nothing but text of them. Its Content-Security-Policy
+// allows this one script and style, no HTML from strings, and connections to this node alone.
+//
+// Who may see the page is decided by the server that mounts it.
 package web

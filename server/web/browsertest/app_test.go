@@ -35,7 +35,8 @@ func TestAppInBrowser(t *testing.T) {
 	require.Error(t, call("comment", markup))
 	require.Error(t, call("excerpt", 99))
 
-	p := browsertest.Open(t, b, "http://"+c.Nodes[0].HTTPAddr()+"/#/apps", browsertest.Screen{Width: 1280, Height: 1400, Colours: "light"})
+	tall := browsertest.Screen{Width: 1280, Height: 1400, Colours: "light"}
+	p := browsertest.Open(t, b, "http://"+c.Nodes[0].HTTPAddr()+"/#/apps", tall)
 	p.Click(`#app-links a[href="#/apps/blog"]`)
 	p.AwaitText("#app-title", "deployed")
 	p.AwaitText("#app-errors", "TypeError")
@@ -50,12 +51,12 @@ func TestAppInBrowser(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return call("excerpt", 1) == nil && p.Texts(`[data-key="blog:excerpt"] [data-label="rate"]`)[0] != "–"
 	}, time.Minute, 10*time.Millisecond)
-	p.Await(`/^[\d.]+ [µm]?s$/.test(document.querySelector('[data-key="blog:excerpt"] [data-label="latency"]').textContent)`)
+	require.Regexp(t, `^[\d.]+ [µm]?s$`, p.Texts(`[data-key="blog:excerpt"] [data-label="latency"]`)[0])
 
 	p.AwaitText("#app-records", "There are no rows.") // of the first table
 	p.Click(`[data-table="posts"]`)
 	p.AwaitText("#app-records", markup)
-	require.Equal(t, []string{"id", "title", "tags", "meta", "editor"}, p.Texts("#app-records th"))
+	require.Equal(t, []string{"id", "title", "tags", "meta", "editor", "slug"}, p.Texts("#app-records th"))
 	require.Empty(t, p.Texts("#app img"))
 	p.Look("app")
 	p.Click("[data-next]")

@@ -41,7 +41,9 @@ export async function refreshApp() {
 }
 
 function renderAppTitle(problem = "") {
-  const state = app?.unfinished ? h("b", { class: "badge bad" }, "deploy unfinished") : h("b", { class: "badge good" }, "deployed");
+  const state = app?.unfinished
+    ? h("b", { class: "badge bad" }, "deploy unfinished")
+    : h("b", { class: "badge good" }, "deployed");
   show($("app-title"),
     h("div", { class: "title" },
       h("h2", {}, userText(appName), app && state),
@@ -86,7 +88,7 @@ export function renderCalls(latest) {
         { label: "failed", class: "number", of: badCount(f.failed) },
       ],
     })), "compact"),
-    h("p", { class: "hint" }, "Counted since the nodes started. The latency is the mean time that the latest calls ran."));
+    h("p", { class: "hint" }, "Counted since the nodes started. The latency is the mean run time of recent calls."));
 }
 
 /**
@@ -108,7 +110,12 @@ function totalOf(wanted) {
 
 /**
  * showPart fills the section of a list. content is called only if there are items.
- * @type {<T>(id: string, title: string, part: import("./state.js").Part<T>, content: (items: T[]) => import("./dom.js").Content, ...hint: import("./dom.js").Content[]) => void}
+ * @template T
+ * @param {string} id
+ * @param {string} title
+ * @param {import("./state.js").Part<T>} part
+ * @param {(items: T[]) => import("./dom.js").Content} content
+ * @param {import("./dom.js").Content[]} hint
  */
 function showPart(id, title, { items, problem }, content, ...hint) {
   show($(id), h("h2", {}, title),
@@ -127,7 +134,9 @@ function fromNow(time) {
 function renderErrors({ errors, silent }) {
   showPart("app-errors", "Latest errors", errors,
     (items) => h("div", { class: "scrolls", tabindex: 0 }, items.map((e) => h("article", {},
-      h("div", { class: "title" }, h("h3", {}, shortName(e.function)), h("span", {}, `${fromNow(e.time)} on ${storeName(e.store)}`)),
+      h("div", { class: "title" },
+        h("h3", {}, shortName(e.function)),
+        h("span", {}, `${fromNow(e.time)} on ${storeName(e.store)}`)),
       h("p", { class: "failure" }, userText(visible(e.message, "\n"))),
       e.lines && h("pre", {}, e.lines.slice(-20).join("\n"))))),
     silent && h("em", {}, `${silent.map(storeName).join(", ")} did not answer. `),

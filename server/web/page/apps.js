@@ -1,4 +1,5 @@
-// The tab Applications: links to the pages of apps, and the tables, queues, functions of apps and locks that the viewer may read.
+// The tab Applications: links to the pages of apps, and the tables, queues, functions of apps and locks that the
+// viewer may read.
 
 import { Requests, describeApp, listAll, scanRecords, tablePage } from "./api.js";
 import { encode, printable, visible } from "./bytes.js";

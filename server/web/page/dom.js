@@ -111,7 +111,8 @@ export const meter = (part, ...text) => h("span", { class: "meter", "--part": `$
  * figure is a card with one large value.
  * @type {(label: string, value: string, more: string) => Content}
  */
-export const figure = (label, value, more) => h("div", { class: "figure" }, h("span", {}, label), h("b", {}, value), " ", h("small", {}, more));
+export const figure = (label, value, more) =>
+  h("div", { class: "figure" }, h("span", {}, label), h("b", {}, value), " ", h("small", {}, more));
 
 /**
  * term is an entry of a description list.

@@ -118,7 +118,8 @@ function renderState() {
 /** switchTab shows the tab that the URL's fragment names. */
 async function switchTab() {
   const named = /^#\/apps\/(.+)/.exec(location.hash)?.[1]; // the name of an app needs no escapes
-  tab = named ? "app" : ["keys", "query", "apps", "activity"].find((name) => location.hash === `#/${name}`) ?? "overview";
+  tab = ["keys", "query", "apps", "activity"].find((name) => location.hash === `#/${name}`) ?? "overview";
+  if (named) tab = "app";
   $("app").hidden = !named;
   for (const name of ["overview", "keys", "query", "apps", "activity"]) {
     $(name).hidden = name !== tab;

@@ -18,8 +18,8 @@ let chosenTable = "";
 let cursors = [];
 
 /**
- * offerTables shows the first table of an app, unless one of its tables is shown already. Rows are read only on a click,
- * so they do not move while somebody reads them.
+ * offerTables shows the first table of an app, unless one of its tables is shown already. Rows are read only on a
+ * click, so they do not move while somebody reads them.
  * @type {(app: string, tables: typeof specs) => void}
  */
 export function offerTables(app, tables) {
@@ -48,7 +48,8 @@ async function loadRows() {
   const signal = rowRequests.next();
   show($("app-pages")); // the buttons belong to the rows that are being replaced
   try {
-    const page = await tablePage(`${rowsApp}:${chosenTable}`, cursors.at(-1) ?? "", signal), { next } = JSON.parse(page);
+    const page = await tablePage(`${rowsApp}:${chosenTable}`, cursors.at(-1) ?? "", signal);
+    const { next } = JSON.parse(page);
     const rows = elementsOf(memberOf(page, "records")).map(fieldsOf);
     show($("app-records"), rows.length > 0 ? rowTable(rows) : h("p", { class: "hint" }, "There are no rows."));
     show($("app-pages"),
@@ -76,7 +77,7 @@ function fieldsOf(row) {
  */
 function rowTable(rows) {
   const { key, fields = [] } = specs[chosenTable];
-  const declared = [...key, ...fields].map((field) => field.split(/[.:]/)[0]);
+  const declared = [...key, ...fields].map((field) => field.slice(0, field.lastIndexOf(":")).split(".")[0]);
   const columns = [...new Set([...declared, ...rows.flatMap((row) => [...row.keys()])])].slice(0, maxColumns);
   return table("rows", rows.map((row) => ({
     cells: columns.map((name) => ({ label: visible(name), of: fieldCell(row.get(name)) })),

@@ -132,8 +132,8 @@ func TestFailuresKeepRoom(t *testing.T) {
 	}
 }
 
-// TestACrashOutlastsAFlood: neither a function's own refusals, nor other failures, nor successes push out its one panic,
-// or its one error without a code.
+// TestACrashOutlastsAFlood: neither a function's own refusals, nor other failures, nor successes push out its one
+// panic, or its one error without a code.
 func TestACrashOutlastsAFlood(t *testing.T) {
 	f := &Logs{}
 	add := func(err error) {

@@ -2,8 +2,11 @@
 
 import { FunctionError, procedure, schedule, table, trigger, view } from "@locuskv/functions";
 
-const comments = table<any>("comments", { key: ["id:integer"] });
-const posts = table<any>("posts", { key: ["id:integer"] });
+const comments = table("comments", { fields: { id: "integer", text: "string" }, key: ["id"] });
+const posts = table("posts", {
+  fields: { id: "integer", title: "string", tags: "string[]", meta: "json", editor: "string?", slug: "string?" },
+  key: ["id"],
+});
 
 function firstWords(post: { title: string }) {
   return post.title.slice(0, 20);

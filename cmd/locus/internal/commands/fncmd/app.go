@@ -82,7 +82,8 @@ func (l *listing) add(values ...any) {
 		object[l.columns[i]] = v
 		cells[i] = fmt.Sprint(v)
 		if _, isText := v.(string); !isText { // lists and maps need no brackets
-			cells[i] = strings.Trim(strings.TrimPrefix(cells[i], "map"), "[]")
+			cells[i] = strings.TrimPrefix(strings.TrimPrefix(cells[i], "map"), "[")
+			cells[i] = strings.TrimSuffix(cells[i], "]")
 		}
 	}
 	l.objects = append(l.objects, object)
@@ -114,14 +115,14 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 		return err
 	}
 
-	tables := newListing("table key partitioned indexes required ttl read_only")
+	tables := newListing("table key partitioned indexes required ttl read_only fields")
 	for _, table := range slices.Sorted(maps.Keys(app.Tables)) {
 		t := app.Tables[table]
 		indexes := make(map[string]any)
 		for _, x := range t.Indexes {
 			indexes[x.Name] = x.State
 		}
-		tables.add(name+":"+table, t.Key, !t.Colocated, indexes, t.Required, t.TTL, t.Moving)
+		tables.add(name+":"+table, t.Key, !t.Colocated, indexes, t.Required, t.TTL, t.Moving, t.Schema)
 	}
 
 	queues := newListing("queue ready delayed in_flight dead paused")

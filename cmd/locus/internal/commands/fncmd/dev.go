@@ -141,7 +141,11 @@ func (d *devLoop) deploy(ctx context.Context, m appclient.Module) error {
 		return err
 	}
 	err = deploy(ctx, toStderr(d.env), d.db, name, m, appclient.Options{})
-	if app, err := appclient.Describe(ctx, d.db, name); err == nil {
+
+	// An app can have hundreds of functions, so one reader follows them all, unless the node is of an earlier release.
+	if _, err := d.db.AppErrors(ctx, name); err == nil {
+		d.follow(ctx, []client.FunctionInfo{{Name: name + ":*"}})
+	} else if app, err := appclient.Describe(ctx, d.db, name); err == nil {
 		d.follow(ctx, app.Functions)
 	}
 	return err
@@ -150,7 +154,7 @@ func (d *devLoop) deploy(ctx context.Context, m appclient.Module) error {
 // follow prints the logs of these functions from now on, and of no others.
 func (d *devLoop) follow(ctx context.Context, functions []client.FunctionInfo) {
 	for name, stop := range d.followed {
-		if len(versionsOf(functions, name)) == 0 {
+		if !slices.ContainsFunc(functions, func(f client.FunctionInfo) bool { return f.Name == name }) {
 			stop()
 			delete(d.followed, name)
 		}

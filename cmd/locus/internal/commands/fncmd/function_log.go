@@ -1,6 +1,7 @@
 package fncmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -265,8 +266,8 @@ func (l *logReader) print(c client.LoggedCall) error {
 		l.failures++
 	}
 	label := l.label
-	if l.app != "" {
-		label = c.Function
+	if l.app != "" || label != "" {
+		label = cmp.Or(c.Function, label)
 	}
 	key := ""
 	if c.ID != "" {
@@ -274,7 +275,8 @@ func (l *logReader) print(c client.LoggedCall) error {
 	}
 	if l.JSON() {
 		return output.JSONLine(l.Out, LoggedJSON{
-			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Failure, c.Missing, label,
+			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID,
+			c.Lines, c.Error, c.Failure, c.Missing, label,
 		})
 	}
 	where := "-"
