@@ -16,21 +16,23 @@ import (
 
 // These bound the lists of an app's page. The page names the commands that print the rest.
 const (
-	maxErrors = 20
-	maxTasks  = 1000
+	maxErrors     = 20
+	maxTasks      = 1000
+	maxMigrations = 1000
 )
 
 // app is the content of app.json.
 type app struct {
-	Module     string                 `json:"module"`
-	Unfinished bool                   `json:"unfinished"` // a deploy or a restore is under way, or has stopped early
-	Outages    []string               `json:"outages"`
-	Tables     map[string]tables.Spec `json:"tables"`
-	Functions  []appFunction          `json:"functions"`
-	Errors     partial[loggedError]   `json:"errors"` // the newest first
-	Silent     []client.StoreID       `json:"silent"` // nodes whose errors are missing
-	Later      partial[task]          `json:"later"`
-	Dead       partial[task]          `json:"dead"`
+	Module     string                       `json:"module"`
+	Unfinished bool                         `json:"unfinished"` // a deploy or a restore is under way, or has stopped early
+	Outages    []string                     `json:"outages"`
+	Tables     map[string]tables.Spec       `json:"tables"`
+	Functions  []appFunction                `json:"functions"`
+	Errors     partial[loggedError]         `json:"errors"` // the newest first
+	Silent     []client.StoreID             `json:"silent"` // nodes whose errors are missing
+	Later      partial[task]                `json:"later"`
+	Dead       partial[task]                `json:"dead"`
+	Migrations partial[appclient.Migration] `json:"migrations"`
 }
 
 // partial is a list that the page can do without, because the viewer may lack the permission or a range may be
@@ -117,6 +119,10 @@ func askApps(ctx context.Context, db *client.DB, name string) (any, error) {
 	wg.Go(func() { a.Errors, a.Silent = latestErrors(ctx, db, name) })
 	wg.Go(func() { a.Later = tasksOf(ctx, db.Keyspace(name), client.TaskWaiting) })
 	wg.Go(func() { a.Dead = tasksOf(ctx, db.Keyspace(name), client.TaskDead) })
+	wg.Go(func() {
+		migrations, err := appclient.Migrations(ctx, db, name)
+		a.Migrations = partialOf(migrations, maxMigrations, err)
+	})
 	wg.Wait()
 	return a, nil
 }

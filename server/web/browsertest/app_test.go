@@ -23,7 +23,7 @@ func TestAppInBrowser(t *testing.T) {
 	const markup = `<img src=x onerror=alert(1)>`
 	b := browsertest.Start(t)
 	c := locustest.New(t)
-	deployBlog(t, c)
+	deployWith := deployBlog(t, c)
 	call := func(function string, argument any) error {
 		_, err := client.NewFunc[any, any](function).Call(t.Context(), c.DB.App("blog"), argument)
 		return err
@@ -32,13 +32,21 @@ func TestAppInBrowser(t *testing.T) {
 	for id := 1; id <= 50; id++ {
 		require.NoError(t, call("publish", map[string]any{"id": id, "title": "How to keep a sourdough starter alive"}))
 	}
+	out, err := deployWith(`export const addSlug = migration({ on: posts }, (tx, post: any) => {
+		if (post.id === 13) throw new Error("no slug fits");
+		posts.put(tx, { ...post, editor: "ann" });
+	});`)
+	require.Error(t, err, out)
 	require.Error(t, call("comment", markup))
 	require.Error(t, call("excerpt", 99))
 
-	tall := browsertest.Screen{Width: 1280, Height: 1400, Colours: "light"}
+	tall := browsertest.Screen{Width: 1280, Height: 1600, Colours: "light"}
 	p := browsertest.Open(t, b, "http://"+c.Nodes[0].HTTPAddr()+"/#/apps", tall)
 	p.Click(`#app-links a[href="#/apps/blog"]`)
-	p.AwaitText("#app-title", "deployed")
+	p.AwaitText("#app-title", "deploy")
+	p.AwaitText("#app-migrations [role=alert]", "addSlug stopped at row (13)")
+	require.Equal(t, []string{"paused", "done"}, p.Texts(`#app-migrations [data-label="state"]`))
+	p.AwaitText("#app-errors", "no slug fits")
 	p.AwaitText("#app-errors", "TypeError")
 	p.AwaitText("#app-errors pre", "at firstWords (main.ts:")
 	p.AwaitText("#app-errors", "spam: "+markup)
@@ -76,17 +84,24 @@ func TestAppInBrowser(t *testing.T) {
 	require.False(t, browsertest.Eval[bool](p, `document.getElementById("app-errors").checkVisibility()`))
 }
 
-// deployBlog builds and deploys testdata/blog.ts.
-func deployBlog(t *testing.T, c *locustest.Cluster) {
+// deployBlog builds and deploys testdata/blog.ts. It returns a function that adds code, and deploys again.
+func deployBlog(t *testing.T, c *locustest.Cluster) func(code string) (string, error) {
 	testflag.Program(t, "npm")
 	source, err := filepath.Abs("testdata/blog.ts")
 	require.NoError(t, err)
-	setup := exec.Command("sh", "-ec", `
+	dir := t.TempDir()
+	run := func(script, argument string) (string, error) {
+		sh := exec.Command("sh", "-ec", script, clustertest.Binary(t), argument)
+		sh.Dir, sh.Env = dir, append(os.Environ(), "LOCUS_ADDR="+c.Addrs()[0])
+		out, err := sh.CombinedOutput()
+		return string(out), err
+	}
+
+	out, err := run(`
 		"$0" fn new --app --lang ts blog && cd blog
 		cp "$1" main.ts
 		npm install --no-audit --omit dev
-		"$0" deploy`, clustertest.Binary(t), source)
-	setup.Dir, setup.Env = t.TempDir(), append(os.Environ(), "LOCUS_ADDR="+c.Addrs()[0])
-	out, err := setup.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+		"$0" deploy`, source)
+	require.NoError(t, err, out)
+	return func(code string) (string, error) { return run(`cd blog; echo "$1" >> main.ts; "$0" deploy`, code) }
 }

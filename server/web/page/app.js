@@ -37,6 +37,7 @@ export async function refreshApp() {
   renderCalls(counters);
   renderErrors(answer);
   renderTasks(answer);
+  renderMigrations(answer);
   offerTables(name, answer.tables);
 }
 
@@ -169,4 +170,20 @@ function renderTasks({ later, dead }) {
       ],
     })), "compact"),
     h("code", {}, "locus task retry"), " runs a dead task again.");
+}
+
+/** @param {App} app */
+function renderMigrations({ migrations }) {
+  showPart("app-migrations", "Migrations", migrations, (items) => [
+    table("migrations", items.map((m) => ({
+      cells: [
+        { label: "migration", of: userText(m.name) },
+        { label: "table", class: "more", of: userText(m.table) },
+        { label: "state", of: m.state === "paused" || m.state === "lost" ? h("em", {}, m.state) : m.state },
+        { label: "visited", class: "number more", of: count(m.visited) },
+        { label: "changed", class: "number", of: count(m.changed) },
+      ],
+    })), "compact"),
+    items.map((m) => m.error && failure(visible(`${m.name} stopped${m.row ? ` at row ${m.row}` : ""}: ${m.error}`))),
+  ]);
 }

@@ -50,6 +50,8 @@
 
 /**
  * @typedef {Record<"function" | "key" | "error", string> & {due: number}} Task
+ * @typedef {Record<"name" | "table" | "state", string> & Record<"visited" | "changed", number>
+ *   & {row?: string, error?: string}} Migration
  * @typedef {object} App
  * @property {string} module
  * @property {boolean} unfinished
@@ -60,6 +62,7 @@
  * @property {number[] | null} silent
  * @property {Part<Task>} later
  * @property {Part<Task>} dead
+ * @property {Part<Migration>} migrations
  */
 
 export {};

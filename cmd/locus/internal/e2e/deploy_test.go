@@ -54,6 +54,19 @@ func TestDeployAndAppCommands(t *testing.T) {
 	})
 }
 
+func TestAppShowHasFieldsAndMigrations(t *testing.T) {
+	const definition = `{"tables": [{"name": "seats", "fields": ["id:integer", "tags:string[]"], "key": ["id:integer"]}],
+		"functions": [{"name": "fill"}], "migrations": [{"name": "fill", "table": "seats"}]}`
+	dir := t.TempDir()
+	save(t, dir, "shop.wasm", string(appguest.Module(definition)))
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		succeeds(t, env, "deploy "+filepath.Join(dir, "shop.wasm"))
+		require.Regexp(t, `(?s) id:integer tags:string\[\]\n.*\nfill +seats +done`, succeeds(t, env, "app show shop").out)
+		require.Contains(t, succeeds(t, env, "app show shop -o json").out, `"migration": "fill"`)
+	})
+}
+
 func TestFnDevDeploysAnApp(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

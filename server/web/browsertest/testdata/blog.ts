@@ -1,6 +1,6 @@
 // An app whose functions fail in the ways that its page has to show.
 
-import { FunctionError, procedure, schedule, table, trigger, view } from "@locuskv/functions";
+import { FunctionError, migration, procedure, schedule, table, trigger, view } from "@locuskv/functions";
 
 const comments = table("comments", { fields: { id: "integer", text: "string" }, key: ["id"] });
 const posts = table("posts", {
@@ -26,3 +26,4 @@ export const index = trigger({ on: posts }, (_tx, { value }) => {
   if (value?.id === 7) throw new Error("the search index has no room for this post");
 });
 export const digest = schedule("0 3 * * *", (tx) => comments.count(tx, {}));
+export const trimTexts = migration({ on: comments }, (tx, row: any) => comments.put(tx, row));

@@ -135,16 +135,30 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 		jobs.add(j.ID, j.Kind, j.State, j.Version, output.Printable([]byte(cmp.Or(j.Cron, j.Where))))
 	}
 
+	migrations, err := listMigrations(ctx, db, name)
+	if err != nil {
+		return err
+	}
+
 	// In JSON, each listing is named by the plural of its first column. The text omits empty listings.
 	text := fmt.Sprintf("%s: %s, module %.12s\n", name, appStates[app.Unfinished], app.Hash)
 	object := map[string]any{"app": name, "state": appStates[app.Unfinished], "module": app.Hash}
-	for _, l := range []*listing{tables, queues, jobs, functions} {
+	for _, l := range []*listing{tables, queues, jobs, migrations, functions} {
 		object[l.columns[0]+"s"] = l.objects
 		if len(l.objects) > 0 {
 			text += "\n" + l.Text("")
 		}
 	}
 	return env.PrintResult(object, "%s", text)
+}
+
+func listMigrations(ctx context.Context, db *client.DB, app string) (*listing, error) {
+	all, err := appclient.Migrations(ctx, db, app)
+	l := newListing("migration table state visited changed row error")
+	for _, m := range all {
+		l.add(m.Name, m.Table, m.State, m.Visited, m.Changed, escapedOnce(m.Row), escapedOnce(m.Error))
+	}
+	return l, err
 }
 
 // listCalls lists the active versions of an app's functions, each with its number of calls, the share of them that
