@@ -3,6 +3,7 @@ package fncmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -135,8 +136,11 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 		jobs.add(j.ID, j.Kind, j.State, j.Version, output.Printable([]byte(cmp.Or(j.Cron, j.Where))))
 	}
 
+	// A user who may read the app may not be allowed to see the job of a migration.
 	migrations, err := listMigrations(ctx, db, name)
-	if err != nil {
+	if errors.As(err, new(*client.DeniedError)) {
+		fmt.Fprintln(env.Err, "the migrations are left out:", cli.ErrorLine(err))
+	} else if err != nil {
 		return err
 	}
 
