@@ -156,3 +156,21 @@ func TestAnExpiryCallsTriggers(t *testing.T) {
 		.advance 1h
 		.jobs q -> [1,1,1,1]`)
 }
+
+func TestMigrate(t *testing.T) {
+	play(t, appguest.Module(`{"tables":[{"name":"t","fields":["id:integer","title:string"],"key":["id"]}],
+		"functions":[{"name":"first"},{"name":"last"}],
+		"migrations":[{"name":"first","table":"t"},{"name":"last","table":"t"}]}`,
+		`first=[{"op":"table.update","table":":t","key":[1],"set":{"title":"a"}}]`,
+		`last=[{"op":"table.put","table":":t","record":{"id":1,"title":"b"}}]`), `
+		.put t {"id":1,"name":"a"} -> error: the field "name" is not declared
+		.migrate first {"id":1,"name":"a"}
+		.rows t -> [{"id":1,"name":"a","title":"a"}]
+		.migrate last
+		.rows t -> [{"id":1,"title":"b"}]
+		.migrate last {"id":2} -> error: after the migration, the row (2): the field "title" is missing
+		.reset
+		.migrate first {"id":2} -> error: the row (2):
+		.migrate last -> error: has added the row (1) to its own table
+		.migrate other -> error: the steps are`)
+}

@@ -25,7 +25,7 @@ func (a *App) migrate(ctx context.Context, name string, rows []string, r *Report
 
 	before := a.rowsOf(table)
 	for _, row := range before {
-		if _, found, _ := a.state.Get(appName, row.Key); !found { // the call for another row has deleted it
+		if _, found, _ := a.state.Get(a.name, row.Key); !found { // the call for another row has deleted it
 			continue
 		}
 		report, err := a.Call(ctx, Options{Function: name, Argument: []byte("null"), Home: row.Key, migrating: true})
@@ -68,7 +68,7 @@ func (a *App) seed(ctx context.Context, table *tables.Table, schema tables.Schem
 
 // rowsOf returns the stored keys and values of a table's rows.
 func (a *App) rowsOf(table *tables.Table) (rows []txn.Record) {
-	for r := range a.state.Scan(appName, txn.Span{}) {
+	for r := range a.state.Scan(a.name, txn.Span{}) {
 		if table.Owns(r.Key) {
 			rows = append(rows, r)
 		}
