@@ -15,6 +15,8 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/tuple"
@@ -153,6 +155,15 @@ func (b *batch) transact(ctx context.Context, header int) error {
 // NB: a later call may wait for an instance of its guest while the transaction has reservations. If all instances wait for
 // these, that lasts until the reservations expire.
 func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.TransactRequest, header int) error {
+	// Only the first run reads ahead, so that a run after a conflict reserves its rows.
+	app, _, inApp := appfmt.Split(b.function.Name())
+	readsAhead := inApp && b.Calls[0].Target.Start != nil && len(b.made) == 0
+	ahead := readAhead{}
+	portable := tx.Portable()
+	if readsAhead {
+		portable = new(fulltx.Wrap(portable, ahead))
+	}
+
 	if len(b.made) > 0 {
 		b.most = max(1, len(b.made)/2)
 	}
@@ -166,6 +177,12 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 		if i > 0 && (time.Since(began) > batchTime || len(pending.Messages) > 0 || slices.ContainsFunc(pending.Mutations, written)) {
 			break
 		}
+		if readsAhead && i == 1 { // the first call has shown that the batch does not end with each
+			if err := ahead.read(tx.Portable(), app, b.Calls[1:b.most], header); err != nil {
+				return err
+			}
+		}
+
 		c := b.callOf(b.r, next)
 		b.made = append(b.made, c)
 		c.prepare(next.Key[header:], udf.Timestamp(b.r.Clock()))
@@ -180,7 +197,7 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 				return err
 			}
 		}
-		if err := c.runOn(ctx, b.memory.Meter(tx.Portable()), b.r.Refetch); err != nil {
+		if err := c.runOn(ctx, b.memory.Meter(portable), b.r.Refetch); err != nil {
 			return err
 		}
 		if c.last.Used.RecordsWritten > 0 || len(pending.Messages) > 0 {
