@@ -28,7 +28,7 @@ func (a *App) migrate(ctx context.Context, name string, rows []string, r *Report
 		if _, found, _ := a.state.Get(a.name, row.Key); !found { // the call for another row has deleted it
 			continue
 		}
-		report, err := a.Call(ctx, Options{Function: name, Argument: []byte("null"), Home: row.Key, migrating: true})
+		report, err := a.Call(ctx, Options{Function: name, Argument: []byte("null"), row: row.Key})
 		r.Logs = append(r.Logs, report.Logs...)
 		if err != nil {
 			return fmt.Errorf("the row %v: %w", tuple.Tuple(table.KeyAt(row.Key)), err)

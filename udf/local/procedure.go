@@ -48,11 +48,12 @@ func (r *runner) procedure(ctx context.Context) error {
 	}
 	if r.o.app != nil {
 		binary.BigEndian.PutUint64(p.Info.ID[:], r.o.app.calls) // each call draws other random numbers
-	}
-	if r.o.app != nil && !r.o.migrating {
 		if p.Info.Key, err = r.f.App().Home(r.o.Argument); err != nil {
 			return invalid(err)
 		}
+	}
+	if r.o.row != nil {
+		p.Info.Key = r.o.row
 	}
 	limited := fulltx.ReadOnly(tx)
 	if r.f.Kind() == udf.KindProcedure {

@@ -54,9 +54,8 @@ type Options struct {
 
 	app    *App           // has the data, if the function is in an app
 	repeat *cron.Schedule // of a pending call of an app
-	// migrating says that Home is the key of a row, and not the home that follows from the argument.
-	migrating bool
-	task      string // the ID of a pending later call
+	row    []byte         // the key for which a migration is called
+	task   string         // the ID of a pending later call
 }
 
 // Report is the outcome of a run.

@@ -330,16 +330,7 @@ func (d *deploy) planUnused() {
 		}
 	}
 
-	dropped := slices.DeleteFunc(d.functionNames(), func(name string) bool { return !d.dropsFunction(name) })
-	if d.withdraws() {
-		d.planWithdrawal(dropped)
-	} else {
-		for _, name := range dropped {
-			d.unused("function "+member(name), func(ctx context.Context) error {
-				return errorOf(d.db.RemoveFunction(ctx, name))
-			})
-		}
-	}
+	d.planUndeclaredFunctions()
 
 	for _, q := range d.Queues {
 		if !slices.Contains(d.code.Queues, q.Name) {

@@ -59,15 +59,21 @@ func (d *deploy) forgetLater() {
 // withdraws reports whether the deploy removes the functions and indexes that the code does not declare.
 func (d *deploy) withdraws() bool { return d.Rollback || d.Withdraw }
 
-// planWithdrawal plans the removal of functions, by their full names. Unlike pruning, it loses nothing, because the
-// later calls of a function that does not exist wait for it.
-func (d *deploy) planWithdrawal(functions []string) {
-	for _, name := range functions {
-		d.add(enforcing, "withdraw function "+member(name), func(ctx context.Context) error {
-			return errorOf(d.db.RemoveFunction(ctx, name))
-		})
+// planUndeclaredFunctions plans what becomes of the functions that the code does not declare. Unlike pruning, a
+// withdrawal loses nothing, because the later calls of a function that does not exist wait for it.
+func (d *deploy) planUndeclaredFunctions() {
+	dropped := slices.DeleteFunc(d.functionNames(), func(name string) bool { return !d.dropsFunction(name) })
+	for _, name := range dropped {
+		remove := func(ctx context.Context) error { return errorOf(d.db.RemoveFunction(ctx, name)) }
+		isMigration := findMigration(d.migrations, member(name)).State != "" // nobody else calls it
+		if d.withdraws() || isMigration {
+			d.add(enforcing, "withdraw function "+member(name), remove)
+		} else {
+			d.unused("function "+member(name), remove)
+		}
 	}
-	if len(functions) > 0 {
+
+	if len(dropped) > 0 && d.withdraws() {
 		d.add(verifying, "count the waiting calls", d.warnOfWaitingCalls)
 	}
 }

@@ -47,7 +47,8 @@ func TestSchemaCheck(t *testing.T) {
 		if c.old != "" {
 			old = []byte(c.old)
 		}
-		if err := s.Check([]byte(c.record), old); c.fault == "" {
+		err := s.Check([]byte(c.record), old)
+		if c.fault == "" {
 			assert.NoError(t, err, c.record)
 		} else {
 			assert.ErrorContains(t, err, c.fault, c.record)

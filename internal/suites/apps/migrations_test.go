@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/structures/appfmt"
@@ -224,5 +225,44 @@ func TestADryRunCountsRows(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"--prune removes table posts with 1500 rows"}, plan.Findings)
 		require.Equal(t, before, b.app())
+	})
+}
+
+// A backup has the record of a migration, but not its job.
+func TestAMigrationMeetsARestore(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		b := blog{t, c.DB}
+		repo, err := backup.Open(t.TempDir(), backup.Options{})
+		require.NoError(t, err)
+		first := true
+		save := func() string {
+			saved, err := backup.Create(t.Context(), c.DB, repo, backup.CreateOptions{Init: first})
+			require.NoError(t, err)
+			first = false
+			return saved.ID
+		}
+		restore := func(id string) {
+			_, err := backup.Restore(t.Context(), c.DB, repo, id, backup.RestoreOptions{Keyspaces: []string{"blog"}, Replace: true})
+			require.NoError(t, err)
+		}
+
+		second := version{functions: "fill"}
+		b.deploy(version{})
+		b.load(30, "")
+		before := save()
+		b.halt(second)
+		during := save()
+		b.deploy(second)
+		after := save()
+
+		for _, id := range []string{before, after} {
+			restore(id)
+			b.deploy(second)
+			require.Equal(t, 30, b.visits())
+		}
+
+		restore(during)
+		_, err = b.try(t.Context(), second, appclient.Options{})
+		require.ErrorContains(t, err, "the rows were restored")
 	})
 }

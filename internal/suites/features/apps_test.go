@@ -1,6 +1,8 @@
 package features
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,6 +29,28 @@ func TestTheTriggerOfAnAppFollowsItsDeploys(t *testing.T) {
 		app, err := appclient.Describe(w.ctx, w.DB, "shop")
 		require.NoError(t, err)
 		require.Equal(t, []int{1, 1}, []int{app.Queues[0].Ready, app.Queues[1].Ready})
+	})
+}
+
+func TestAMigrationRunsOnceForEachRow(t *testing.T) {
+	const first = `{"tables": [{"name": "seats", "fields": ["id:integer"], "key": ["id"]}], "queues": ["visits"],
+		"functions": [{"name": "add"}]}`
+	second := strings.Replace(first, `"add"}]`, `"add"}, {"name": "fill"}], "migrations": [{"name": "fill", "table": "seats"}]`, 1)
+	inWorld(t, func(t *testing.T, w *world) {
+		add := client.NewFunc[any, any]("add")
+		for id, definition := range []string{first, first, second, second} {
+			require.NoError(t, locustest.Deploy(w.ctx, w.DB, "shop", appguest.Module(definition,
+				`add=[{"op": "table.insert", "table": ":seats", "record": $}]`,
+				fmt.Sprintf(`fill=[{"op": "queue.enqueue", "queue": "visits", "payload": %d}]`, id))))
+			_, err := add.Call(w.ctx, w.DB.App("shop"), map[string]int{"id": id})
+			require.NoError(t, err)
+		}
+		app, err := appclient.Describe(w.ctx, w.DB, "shop")
+		require.NoError(t, err)
+		require.Equal(t, 2, app.Queues[0].Ready)
+
+		_, err = add.Call(w.ctx, w.DB.App("shop"), map[string]int{"id": 9, "pirce": 1})
+		require.ErrorContains(t, err, `shop:seats: the record (9): the field "pirce" is not declared`)
 	})
 }
 

@@ -55,6 +55,7 @@ func followGuide(t *testing.T, guide, after, project, prepare string) {
 	save(t, dir, "main.ts", source.String())
 	save(t, dir, "tests.txt", tests.String())
 	require.NoError(t, os.CopyFS(dir+"/sdk", os.DirFS("../build/jsbuild/testdata")))
+	require.NoError(t, os.RemoveAll(dir+"/sdk/clienttypes")) // it imports the client by its path in the repository
 	_, examples, found := strings.Cut(string(page), after)
 	require.True(t, found)
 	setup := prepare + "\n" + shellBlocks(examples)
