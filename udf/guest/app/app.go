@@ -146,9 +146,15 @@ func Migration[T, Old any](name string, on Table[T], f func(context.Context, txn
 		if err != nil {
 			return nil, err
 		}
+
+		migrating = on.name
+		defer func() { migrating = "" }()
 		return nil, f(ctx, tx, row)
 	})
 }
+
+// migrating is the name of the table whose migration is being called. A guest makes one call at a time.
+var migrating string
 
 var errNoRow = errors.New("a migration cannot be called directly: a deploy runs it for each row")
 

@@ -50,7 +50,7 @@ func TestDefinition(t *testing.T) {
 	definition, err := wasm.Definition(t.Context(), goguest.Module(t, blogDir))
 	require.NoError(t, err)
 	assert.Contains(t, definition, `"fields":["id:integer","title:string","slug:string?","tags:string[]?","at:time?"]`)
-	assert.Contains(t, definition, `"migrations":[{"name":"rename","table":"posts"}]`)
+	assert.Contains(t, definition, `"migrations":[{"name":"leave","table":"posts"},{"name":"rename","table":"posts"}]`)
 
 	// Earlier nodes refuse unknown members.
 	definition, err = wasm.Definition(t.Context(), goguest.Module(t, "udf/guest/app/testdata/tickets"))
@@ -73,6 +73,14 @@ func TestTableWithFields(t *testing.T) {
 	assert.Regexp(t, `"Code":"duplicate".*"Index":"bySlug"`, b.call("refusal", `{"id":3,"slug":"a"}`))
 	assert.Contains(t, b.call("refusal", `{}`), `"Code":"invalid"`)
 	assert.Contains(t, b.call("rename", "null"), "a migration cannot be called directly")
+}
+
+// A put that dropped the field would destroy what a rollback has kept, or what a migration still has to read.
+func TestPutKeepsFieldsThatTheStructLacks(t *testing.T) {
+	b := openBlog(t)
+	b.step(".migrate", "leave", `{"id":1,"title":"A","name":"old"}`)
+	assert.Equal(t, "null", b.call("put", `{"id":1,"title":"B"}`))
+	assert.Contains(t, b.step(".rows", "posts"), `"name":"old"`)
 }
 
 func TestIDs(t *testing.T) {

@@ -50,7 +50,6 @@ type Index struct {
 type Table[T any] struct {
 	name, ttl string
 	key       []string
-	hasFields bool
 }
 
 // NewTable declares a table.
@@ -82,7 +81,7 @@ func NewTable[T any](name string, d Definition) Table[T] {
 		Fields []string `json:"fields,omitempty"`
 		Definition
 	}{name, columns, d})
-	return Table[T]{name: ":" + name, key: d.Key, hasFields: columns != nil}
+	return Table[T]{name: ":" + name, key: d.Key}
 }
 
 // WithTTL returns a handle whose writes give records a time to live.
@@ -117,10 +116,10 @@ func (t Table[T]) Insert(tx txn.Tx, record T) error {
 	return exec(operation{"op": "table.insert", "table": t.name, "record": &record, "ttl": t.ttl})
 }
 
-// Put adds or replaces a record. In a table whose records can have any fields, it keeps the stored ones that T lacks,
-// which other code may have added.
+// Put adds or replaces a record. It keeps the stored fields that T lacks, because they may belong to later code that
+// was rolled back, or wait for a migration. Only in a migration of this table does it remove them.
 func (t Table[T]) Put(tx txn.Tx, record T) error {
-	if t.hasFields {
+	if migrating == t.name {
 		return exec(operation{"op": "table.put", "table": t.name, "record": &record, "ttl": t.ttl})
 	}
 

@@ -59,6 +59,8 @@ func init() {
 		return nil, app.Cancel(tx, id)
 	})
 
+	app.Migration("leave", posts, func(context.Context, txn.Tx, Post) error { return nil })
+
 	type oldPost struct {
 		Post
 		Name string `json:"name"`
