@@ -11,7 +11,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/udf/internal/appbind"
-	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // Definition returns Function.Definition of a module, which it interprets instead of compiling it.
@@ -34,6 +33,12 @@ func (f *Function) Definition() string { return f.entry.App }
 // App returns the binding of the function to its app. It is nil unless the function was compiled under a name such as
 // "tickets:reserve".
 func (f *Function) App() *appbind.Binding { return f.app }
+
+// sharesInstances reports whether two functions can run on each other's instances. The functions of an app do, because
+// hundreds of them could not each keep an instance.
+func (f *Function) sharesInstances(other *Function) bool {
+	return f.program == other.program && f.app.SameApp(other.app) && f.entry.Limits.Memory == other.entry.Limits.Memory
+}
 
 // checkArgument refuses an argument in which the guest would not find the partition that the node has checked, for
 // example {"Tenant":"acme"} for the field "tenant". The guest could then access its shared tables and counters on
@@ -59,23 +64,20 @@ func (f *Function) isGo() bool {
 }
 
 // bind binds the function to the app in its name.
-func (f *Function) bind(entries []shape.Entry) (err error) {
+func (f *Function) bind(m *manifest) error {
 	app, name, inApp := appfmt.Split(f.name)
 	switch {
 	case inApp && f.entry.App == "":
 		return moduleError(`it defines no app: register it with "locus fn register", under names without a colon`)
 	case !inApp && name != "" && f.entry.App != "":
 		return moduleError(`it defines an app: deploy it with "locus deploy"`)
-	case f.entry.App == "":
+	case !inApp:
 		return nil
-	case !inApp: // CompileFirst only checks the definition
-		_, err = appbind.Bind("", f.entry.Name, entries)
-		return err
+	case name != f.entry.Name:
+		return fmt.Errorf("the app has no function %q", name)
 	}
 
-	if f.app, err = appbind.Bind(app, name, entries); err != nil {
-		return err
-	}
+	f.app = m.app.Sibling(app, name)
 	if f.Kind().HasKeyspaces() {
 		f.entry.Keyspaces = f.app.Keyspaces(f.Kind())
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tetratelabs/wazero"
 	wasm "github.com/tetratelabs/wazero/api"
@@ -15,6 +16,8 @@ type program struct {
 	image memoryImage
 	code  *cachedModule[wazero.CompiledModule]
 	cache *moduleCache[wazero.CompiledModule] // holds code
+	// manifest is set once it has been read, if the module is that of an app. Its functions share it.
+	manifest atomic.Pointer[manifest]
 }
 
 // Close releases the program's code.

@@ -1,6 +1,7 @@
 package wasm
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"runtime"
@@ -13,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/appbind"
 	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/meter"
 	"github.com/locuskv/locus/udf/internal/sequenced"
@@ -177,6 +179,22 @@ func (r *Runtime) compile(ctx context.Context, name string, module []byte) (*Fun
 	if err != nil {
 		return nil, err
 	}
+	return r.newFunction(ctx, name, p)
+}
+
+// Sibling is Compile for another function of the same module, without the cost of hashing it.
+// REQUIRES: f is not closed.
+func (f *Function) Sibling(ctx context.Context, name string) (udf.Runnable, error) {
+	p, _ := f.runtime.modules.use(f.program.hash)
+	sibling, err := f.runtime.newFunction(ctx, name, p)
+	if err != nil {
+		return nil, err
+	}
+	return sibling, nil
+}
+
+// newFunction takes over the caller's use of a program.
+func (r *Runtime) newFunction(ctx context.Context, name string, p *cachedModule[*program]) (*Function, error) {
 	f := &Function{runtime: r, name: name, program: p, compiled: p.value.code.value}
 	f.pool = newPool(f, r.budget, r.options.MaxInstances)
 	if err := f.inspect(ctx); err != nil {
@@ -203,7 +221,8 @@ func (r *Runtime) prepare(ctx context.Context, module []byte) (*program, error) 
 	return &program{image: image, code: code, cache: &r.code}, nil
 }
 
-// inspect checks the exports and imports of a compiled module and reads its manifest, with the pool's first instance.
+// inspect checks the exports and imports of a compiled module and reads its manifest, with the pool's first instance
+// unless another function of the app has read it.
 func (f *Function) inspect(ctx context.Context) error {
 	if err := checkSignatures(f.compiled); err != nil {
 		return err
@@ -219,33 +238,44 @@ func (f *Function) inspect(ctx context.Context) error {
 			return checkExports(f.compiled, []exportSpec{spec})
 		}
 	}
-	i, err := f.pool.get(ctx)
-	if err != nil {
-		return err
+	m := f.program.value.manifest.Load()
+	if m == nil {
+		i, err := f.pool.get(ctx)
+		if err != nil {
+			return err
+		}
+		defer func() {
+			i.broken = i.broken || f.entry.Limits.Memory > 0 // it was created before that limit was known
+			f.pool.put(i)
+		}()
+		if m, err = i.describe(ctx); err != nil {
+			return err
+		}
+		if m.app != nil {
+			f.program.value.manifest.Store(m)
+		}
 	}
-	defer f.pool.put(i)
-	entries, err := i.describe(ctx)
-	if err != nil {
-		return err
-	}
+	return f.declare(ctx, m)
+}
+
+// declare makes the function the entry of a manifest that has its name.
+func (f *Function) declare(ctx context.Context, m *manifest) (err error) {
+	entries := m.entries
 	_, member, _ := appfmt.Split(f.name)
 	if f.index, err = choose(entries, member); err != nil {
 		return err
 	}
 	f.entry = entries[f.index]
-	if err := f.bind(entries); err != nil {
+	if err := f.bind(m); err != nil {
 		return err
 	}
-	for _, e := range entries {
-		f.allDeclared = append(f.allDeclared, e.Name)
-	}
+	f.allDeclared, f.declaresApplications = m.names, m.declaresApplications
 	f.schema = colbatch.NewSchema(f.entry.Columns, f.entry.Reads)
 	f.hasColumns = slices.ContainsFunc(entries, func(e shape.Entry) bool { return len(e.Columns) > 0 })
 	f.hasProcedures = slices.ContainsFunc(entries, func(e shape.Entry) bool { return e.Kind == udf.KindProcedure })
 	f.hasViews = slices.ContainsFunc(entries, func(e shape.Entry) bool { return e.Kind == udf.KindView })
 	if f.entry.Limits.Memory > 0 {
-		i.broken = true // it was created before the function's own memory limit was known
-		if err := f.checkOwnMemory(ctx, i.module.Memory().Size()); err != nil {
+		if err := f.checkOwnMemory(ctx, m.memory); err != nil {
 			return err
 		}
 	}
@@ -258,8 +288,17 @@ func (f *Function) inspect(ctx context.Context) error {
 	return checkExports(f.compiled, exportsOfCalls)
 }
 
+// manifest is what a module says about itself. It is immutable.
+type manifest struct {
+	entries              []shape.Entry
+	names                []string         // of the entries
+	app                  *appbind.Binding // of the first entry; nil if the module is not that of an app
+	memory               uint32           // the size of a new instance in bytes
+	declaresApplications bool
+}
+
 // describe reads the guest's ABI version and manifest.
-func (i *instance) describe(ctx context.Context) (entries []shape.Entry, err error) {
+func (i *instance) describe(ctx context.Context) (_ *manifest, err error) {
 	var text []byte
 	_, err = i.enter(ctx, env{}, i.f.bounds(ctx, i.f.Kind()), func(ctx context.Context) error {
 		version, err := i.call(ctx, &exportVersion)
@@ -279,11 +318,21 @@ func (i *instance) describe(ctx context.Context) (entries []shape.Entry, err err
 	if err != nil {
 		return nil, err
 	}
-	if entries, err = shape.ParseManifest(string(text)); err != nil {
+	m := &manifest{memory: i.module.Memory().Size()}
+	if m.entries, err = shape.ParseManifest(string(text)); err != nil {
+		if bytes.HasPrefix(text, []byte(shape.ManifestHeader+"\napp ")) { // a quote would show only the definition
+			return nil, fmt.Errorf("its manifest is not valid: %w", err)
+		}
 		return nil, fmt.Errorf("its manifest %q can't be read: %w", clip(text), err)
 	}
-	i.f.declaresApplications = declaresApplications(string(text), entries)
-	return entries, nil
+	m.declaresApplications = declaresApplications(string(text), m.entries)
+	for _, e := range m.entries {
+		m.names = append(m.names, e.Name)
+	}
+	if m.entries[0].App != "" {
+		m.app, err = appbind.Bind("", m.names[0], m.entries)
+	}
+	return m, err
 }
 
 func clip(b []byte) []byte { return b[:min(len(b), 200)] }

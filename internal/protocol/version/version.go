@@ -107,6 +107,10 @@ const (
 	Cancels = Bundles
 	// Schemas adds tables that declare all their fields, and the migrations of apps.
 	Schemas = Bundles
+	// LargeApps adds apps with more than 64 functions, or with a definition of more than 64 KiB.
+	LargeApps = Bundles
+	// QuickStops lets the job of an app stop without a silent node, because all nodes follow rule J8.
+	QuickStops = Bundles
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster

@@ -19,9 +19,12 @@ type Entry struct {
 // Limits on the size of a manifest.
 const (
 	MaxNameLen     = 100
-	MaxManifestLen = 16 << 10 // without the definition of an app
-	MaxAppLen      = 64 << 10
+	MaxManifestLen = 16 << 10
 	MaxEntries     = 64
+
+	// An app has these limits instead. MaxAppLen applies both to its definition and to the rest of its manifest.
+	MaxAppLen     = 256 << 10
+	MaxAppEntries = 500
 )
 
 // ManifestHeader is the first line of every manifest.
@@ -62,15 +65,17 @@ func AppendManifest(dst []byte, entries []Entry) []byte {
 func ParseManifest(text string) ([]Entry, error) {
 	head, rest, ok := strings.Cut(text, "\n")
 	app, line := "", 2
+	maxLen, maxEntries := MaxManifestLen, MaxEntries
 	if after, isApp := strings.CutPrefix(rest, "app "); isApp {
 		app, rest, _ = strings.Cut(after, "\n")
 		line++
+		maxLen, maxEntries = MaxAppLen, MaxAppEntries
 	}
 	switch {
 	case len(app) > MaxAppLen:
-		return nil, &ManifestError{Reason: "the definition of the app is longer than 65536 bytes"}
-	case len(text)-len(app) > MaxManifestLen:
-		return nil, &ManifestError{Reason: "it is longer than 16384 bytes"}
+		return nil, &ManifestError{Reason: "the definition of the app is longer than 256 KiB"}
+	case len(text)-len(app) > maxLen:
+		return nil, &ManifestError{Reason: "it is longer than " + strconv.Itoa(maxLen) + " bytes"}
 	case !ok || head != ManifestHeader:
 		return nil, &ManifestError{Line: 1, Reason: "it is not \"" + ManifestHeader + "\""}
 	}
@@ -82,6 +87,10 @@ func ParseManifest(text string) ([]Entry, error) {
 		}
 		var reason string
 		if entries, reason = parseLine(entries, s); reason != "" {
+			return nil, &ManifestError{Line: line, Reason: reason}
+		}
+		if len(entries) > maxEntries {
+			reason = "it declares more than " + strconv.Itoa(maxEntries) + " functions"
 			return nil, &ManifestError{Line: line, Reason: reason}
 		}
 	}
@@ -110,11 +119,8 @@ func parseLine(entries []Entry, s string) (_ []Entry, reason string) {
 	switch words[0] {
 	case "function":
 		e, reason := parseEntry(words)
-		switch {
-		case reason == "" && find(entries, e.Name):
+		if reason == "" && find(entries, e.Name) {
 			reason = "it declares the function " + e.Name + " twice"
-		case reason == "" && len(entries) == MaxEntries:
-			reason = "it declares more than 64 functions"
 		}
 		return append(entries, e), reason
 	case "reads", "writes", "sends", "keyspace", "table", "limit", "commutative", "as-caller", "column":

@@ -11,7 +11,7 @@ IMPORT("error") void fail(long long code, const char *msg, int msg_len);
 enum { BUFFER = 1 << 17 };
 
 // Package appguest overwrites this with the manifest and the script of each function. A zero byte ends each of them.
-char texts[8192] = {[0 ... 8191] = '~'};
+char texts[32768] = {[0 ... 32767] = '~'};
 static char *volatile first_text = texts;
 static char argument[BUFFER], op[2 * BUFFER], results[BUFFER];
 

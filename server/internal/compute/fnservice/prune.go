@@ -3,6 +3,7 @@ package fnservice
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -16,16 +17,30 @@ import (
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
-// unusedVersions returns the versions that the registration of a module may prune (rule U23). If it can't find out, it
-// returns none, and a later registration prunes them.
-func (s *Service) unusedVersions(ctx context.Context, info *locuspb.FunctionInfo) []uint32 {
+// findUnused sets the versions that the registration of a module may prune (rule U23).
+func (s *Service) findUnused(ctx context.Context, added []*locuspb.NewVersion) {
+	ctx, cancel := context.WithTimeout(ctx, 2*functionStateTimeout)
+	defer cancel()
+	jobs := sync.OnceValues(func() (*locuspb.ListJobsResponse, error) {
+		return s.Jobs.ListJobs(ctx, jobcatalog.Caller{}, &locuspb.ListJobsRequest{Unfinished: true, Brief: true})
+	})
+	var wg sync.WaitGroup
+	for _, v := range added {
+		wg.Go(func() { v.Unused = s.unusedVersions(ctx, v.Info, jobs) })
+	}
+	wg.Wait()
+}
+
+// unusedVersions is findUnused for one function. If it can't find out, it returns none, and a later registration prunes
+// them.
+func (s *Service) unusedVersions(
+	ctx context.Context, info *locuspb.FunctionInfo, jobs func() (*locuspb.ListJobsResponse, error),
+) []uint32 {
 	old := functions.Old(s.Map.FunctionVersions(info.Name), info.Hash)
 	if len(old) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*functionStateTimeout)
-	defer cancel()
-	list, err := s.Jobs.ListJobs(ctx, jobcatalog.Caller{}, &locuspb.ListJobsRequest{Unfinished: true, Brief: true})
+	list, err := jobs()
 	if err != nil {
 		s.Log.Warn("old versions of a function are not pruned, because the jobs can't be listed", "function", info.Name, "error", err)
 		return nil

@@ -2,7 +2,6 @@ package fnservice
 
 import (
 	"context"
-	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -62,11 +61,7 @@ func (s *Service) RegisterModule(req *locuspb.RegisterModuleRequest, stream grpc
 // register adds versions of a module that has been checked, and waits until all nodes know them.
 func (s *Service) register(ctx context.Context, req *locuspb.AddVersionsRequest, report func(stage string)) ([]*locuspb.FunctionInfo, error) {
 	if !heartbeat.Forwarded(ctx) {
-		var wg sync.WaitGroup
-		for _, v := range req.Versions {
-			wg.Go(func() { v.Unused = s.unusedVersions(ctx, v.Info) })
-		}
-		wg.Wait()
+		s.findUnused(ctx, req.Versions)
 		if !req.Inactive {
 			report("waiting for the other nodes to compile it")
 			s.prepareEverywhere(ctx, req.Versions[0].Info, req.Module) // the other functions share its machine code

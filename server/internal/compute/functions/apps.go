@@ -83,15 +83,8 @@ func (f *Manager) Localize(call *locuspb.CallRequest) {
 	}
 }
 
-// checkApp returns an error if the version that was just added changes the partition of its function's calls, or if it
-// takes its app over a limit. Teams deploy without an administrator, so each app may use an eighth of the cluster's
-// limits, and all apps together must leave an eighth free.
-func (g *registry) checkApp(added *locuspb.FunctionInfo) error {
-	app, _, ok := appfmt.Split(added.Name)
-	if !ok {
-		return nil
-	}
-
+// checkPartition returns an error if the version that was just added changes the partition of its function's calls.
+func (g *registry) checkPartition(added *locuspb.FunctionInfo) error {
 	for _, other := range g.versions[added.Name] {
 		if other.Partition != added.Partition { // a retry must go to the same home as the first attempt (rule B8)
 			return &api.InvalidArgumentError{Reason: fmt.Sprintf(
@@ -100,7 +93,16 @@ func (g *registry) checkApp(added *locuspb.FunctionInfo) error {
 				added.Name, other.Partition, added.Partition)}
 		}
 	}
+	return nil
+}
 
+// checkApp returns an error if the app of a function is over a limit. Teams deploy without an administrator, so
+// each app may use an eighth of the cluster's limits, and all apps together must leave an eighth free.
+func (g *registry) checkApp(name string) error {
+	app, _, ok := appfmt.Split(name)
+	if !ok {
+		return nil
+	}
 	if err := g.checkShare(appfmt.Name(app, ""), "the app "+app, 1); err != nil {
 		return err
 	}

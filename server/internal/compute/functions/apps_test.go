@@ -16,7 +16,8 @@ func TestAppsHaveAShareOfTheCatalog(t *testing.T) {
 	require.NoError(t, err)
 	add := func(g *registry, name string) error {
 		_, _, err := g.add(&locuspb.FunctionInfo{Name: name, Hash: name, Size: maxStoredBytes / 8}, false)
-		return err
+		require.NoError(t, err)
+		return g.checkLimits(name)
 	}
 	for i := range 7 {
 		require.NoError(t, add(g, fmt.Sprint(i, ":f")))

@@ -361,14 +361,22 @@ func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, req *locuspb
 		for _, v := range req.Versions { // first, so that all of the room counts for the limits
 			pruned = append(pruned, g.prune(v.Info, v.Unused)...)
 		}
+		grown := "" // a name that has got a new version
 		for i, v := range req.Versions {
 			var added []*locuspb.Mutation
+			last := g.heads[v.Info.Name].GetLast()
 			if numbers[i], added, err = g.add(v.Info, req.Inactive); err != nil {
 				return nil, err
 			}
 			changed = append(changed, added...)
+			if numbers[i] > last {
+				grown = v.Info.Name
+			}
 		}
-		return append(changed, pruned...), nil
+		if grown != "" {
+			err = g.checkLimits(grown)
+		}
+		return append(changed, pruned...), err
 	}
 	err = c.withLock(ctx, term, func() error {
 		if err := c.sweep(ctx); err != nil {
@@ -382,7 +390,7 @@ func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, req *locuspb
 		if _, err := plan(c.registry.clone()); err != nil {
 			return err // a version would be refused, so the module is not stored
 		}
-		if hash := HashOf(req.Module); len(c.registry.withHash(hash)) == 0 {
+		if hash := HashOf(req.Module); !c.registry.hasModule(hash) {
 			c.swept = false // until a version names the module
 			if err := c.storeModule(ctx, hash, req.Module); err != nil {
 				return fmt.Errorf("server: storing a module: %w", err)

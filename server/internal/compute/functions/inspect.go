@@ -17,13 +17,19 @@ import (
 // Inspect compiles a module that is to be registered, and describes it. A module that can't run is never stored. If another
 // node has done so already, checked is its description, and nothing is compiled.
 func (f *Manager) Inspect(ctx context.Context, name string, module []byte, checked *locuspb.FunctionInfo) (*locuspb.FunctionInfo, error) {
+	return f.inspect(ctx, name, module, HashOf(module), checked)
+}
+
+func (f *Manager) inspect(
+	ctx context.Context, name string, module []byte, hash string, checked *locuspb.FunctionInfo,
+) (*locuspb.FunctionInfo, error) {
 	if err := host.CheckModule(name, module); err != nil {
 		return nil, err
 	}
 	if _, ok := f.Native.Lookup(name); ok {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is native on this node; choose another name", name)}
 	}
-	info := &locuspb.FunctionInfo{Name: name, Runtime: "wasm", Hash: HashOf(module), Size: uint64(len(module))}
+	info := &locuspb.FunctionInfo{Name: name, Runtime: "wasm", Hash: hash, Size: uint64(len(module))}
 	if checked != nil {
 		info.Kind = checked.Kind
 		info.Codec = checked.Codec
@@ -44,10 +50,12 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 		HasProcedures() bool
 		NeedsApplications() bool
 		HasViews() bool
+		IsLargeApp() bool
 	}); ok {
 		needs := map[version.Number]bool{
 			version.Records: m.Sends(), version.Columns: m.HasColumns(), version.Procedures: m.HasProcedures(),
 			version.Applications: m.NeedsApplications(), version.Views: m.HasViews(), version.Apps: InApp(name),
+			version.LargeApps: m.IsLargeApp(),
 		}
 		for v := range version.Supported + 1 {
 			if err := f.Gate.Refuse(v); needs[v] && err != nil {
@@ -86,7 +94,7 @@ func (f *Manager) InspectAll(ctx context.Context, app string, module []byte) (al
 		if app != "" {
 			name = appfmt.Name(app, name)
 		}
-		info, err := f.Inspect(ctx, name, module, nil)
+		info, err := f.inspect(ctx, name, module, first.Hash, nil)
 		if err != nil {
 			return nil, err
 		}

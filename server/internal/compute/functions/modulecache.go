@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/wasm"
 )
 
 // maxCompiled bounds the modules that a node keeps compiled. A compiled Go guest takes some 20 MB.
@@ -112,6 +113,9 @@ func (f *Manager) compile(ctx context.Context, info *locuspb.FunctionInfo, modul
 	}
 	ctx, cancel := f.detached(ctx, compileTimeout)
 	defer cancel()
+	if r := f.fromSibling(ctx, info); r != nil {
+		return r, nil
+	}
 	if module == nil {
 		var err error
 		if module, err = f.Module(ctx, info.Hash); err != nil {
@@ -119,6 +123,32 @@ func (f *Manager) compile(ctx context.Context, info *locuspb.FunctionInfo, modul
 		}
 	}
 	return f.compileModule(ctx, info.Name, module)
+}
+
+// fromSibling makes the function of an app from another one with the same module, so that the module is not read and
+// hashed again for each of its functions. It returns nil if that fails, and the compiler then reports why.
+func (f *Manager) fromSibling(ctx context.Context, info *locuspb.FunctionInfo) (r udf.Runnable) {
+	if !InApp(info.Name) || !f.begin() {
+		return nil
+	}
+	defer f.loading.Done()
+
+	var sibling Function
+	f.mu.RLock()
+	for _, c := range f.mu.compiled {
+		if c.hash == info.Hash {
+			c.users.Add(1)
+			sibling = Function{Runnable: c.runnable, owner: f, compiled: c}
+			break
+		}
+	}
+	f.mu.RUnlock()
+	defer sibling.Release()
+
+	if w, ok := sibling.Runnable.(*wasm.Function); ok {
+		r, _ = w.Sibling(ctx, info.Name)
+	}
+	return r
 }
 
 // detached returns a context for work that other callers may join: it ends with the node, and not with the first

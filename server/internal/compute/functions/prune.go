@@ -45,7 +45,7 @@ func Old(versions []*locuspb.FunctionInfo, hash string) (old []uint32) {
 
 // prune removes the old ones among some unused versions. The caller has to write the name's head.
 func (g *registry) prune(info *locuspb.FunctionInfo, unused []uint32) (changed []*locuspb.Mutation) {
-	for _, v := range Old(VersionsOf(g.list(), info.Name), info.Hash) {
+	for _, v := range Old(g.listOf(info.Name), info.Hash) {
 		if slices.Contains(unused, v) {
 			_, _, _, _ = g.remove(info.Name, v) // it exists, and is not active
 			changed = append(changed, &locuspb.Mutation{Key: versionKey(info.Name, v), Delete: true})

@@ -54,7 +54,8 @@ func TestStoredModulesAreBounded(t *testing.T) {
 	require.NoError(t, err)
 	add := func(name, hash string) error {
 		_, _, err := g.add(&locuspb.FunctionInfo{Name: name, Hash: hash, Size: maxStoredBytes / 2}, false)
-		return err
+		require.NoError(t, err)
+		return g.checkLimits(name)
 	}
 	require.NoError(t, add("f", "1"))
 	require.NoError(t, add("f", "2"))

@@ -1,7 +1,6 @@
 package functions
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -35,8 +34,9 @@ const (
 	keyRegistry    = "registry"
 
 	chunkLen = 256 << 10
-	// maxVersions bounds the registered versions of all names, because every node holds the list.
-	maxVersions = 4096
+	// maxVersions bounds the registered versions of all names, because every node holds the list. An app of 500
+	// functions needs 1,500: the active ones, those for a rollback, and those that a deploy adds.
+	maxVersions = 16384
 	// maxStoredBytes bounds their modules, which are all in the system range. About 2,000 Go guests fit.
 	maxStoredBytes = 4 << 30
 	// maxNames bounds the names, including those whose versions have all been removed.
@@ -122,14 +122,17 @@ func (g *registry) put(i *locuspb.FunctionInfo) {
 // list returns all versions, ordered by name and version, with their marks.
 func (g *registry) list() []*locuspb.FunctionInfo {
 	var out []*locuspb.FunctionInfo
-	for name, versions := range g.versions {
-		for v := range versions {
-			out = append(out, g.marked(name, v))
-		}
+	for _, name := range slices.Sorted(maps.Keys(g.versions)) {
+		out = append(out, g.listOf(name)...)
 	}
-	slices.SortFunc(out, func(a, b *locuspb.FunctionInfo) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version))
-	})
+	return out
+}
+
+// listOf is list for one name.
+func (g *registry) listOf(name string) (out []*locuspb.FunctionInfo) {
+	for _, v := range slices.Sorted(maps.Keys(g.versions[name])) {
+		out = append(out, g.marked(name, v))
+	}
 	return out
 }
 
@@ -149,20 +152,20 @@ func previous(h *locuspb.FunctionHead) uint32 {
 	return 0
 }
 
-// withHash returns the versions, of any name, that name a module.
-func (g *registry) withHash(hash string) (out []*locuspb.FunctionInfo) {
+// hasModule reports whether any version names a module.
+func (g *registry) hasModule(hash string) bool {
 	for _, versions := range g.versions {
 		for _, i := range versions {
 			if i.Hash == hash {
-				out = append(out, i)
+				return true
 			}
 		}
 	}
-	return out
+	return false
 }
 
 // add makes a module the next version of its name, or returns the version that it already is. The version becomes
-// active unless inactive is set.
+// active unless inactive is set. The caller has to call checkLimits.
 func (g *registry) add(info *locuspb.FunctionInfo, inactive bool) (version uint32, changed []*locuspb.Mutation, err error) {
 	for v, i := range g.versions[info.Name] {
 		if i.Hash == info.Hash {
@@ -172,14 +175,6 @@ func (g *registry) add(info *locuspb.FunctionInfo, inactive bool) (version uint3
 			changed, err = g.activate(info.Name, v, 0)
 			return v, changed, err
 		}
-	}
-	const advice = "locus fn list shows the versions, and locus fn remove frees their room"
-	all := append(g.list(), info)
-	if len(all) > maxVersions {
-		return 0, nil, &api.LimitError{What: "registered versions of functions", Limit: maxVersions, Got: int64(len(all)), Advice: advice}
-	}
-	if n := moduleBytes(all); n > maxStoredBytes {
-		return 0, nil, &api.LimitError{What: "size of all registered modules", Limit: maxStoredBytes, Got: n, Advice: advice}
 	}
 	old := g.heads[info.Name]
 	if old == nil && len(g.heads) >= maxNames {
@@ -201,7 +196,23 @@ func (g *registry) add(info *locuspb.FunctionInfo, inactive bool) (version uint3
 	g.heads[info.Name] = head
 	return stored.Version, []*locuspb.Mutation{
 		record(versionKey(info.Name, stored.Version), stored), record(headKey(info.Name), head),
-	}, g.checkApp(stored)
+	}, g.checkPartition(stored)
+}
+
+// checkLimits returns an error if the versions that were just added take the cluster or their app over a limit. name is
+// that of one of them.
+func (g *registry) checkLimits(name string) error {
+	const advice = "locus fn list shows the versions, and locus fn remove frees their room"
+	all := g.list()
+	if len(all) > maxVersions {
+		return &api.LimitError{
+			What: "registered versions of functions", Limit: maxVersions, Got: int64(len(all)), Advice: advice,
+		}
+	}
+	if n := moduleBytes(all); n > maxStoredBytes {
+		return &api.LimitError{What: "size of all registered modules", Limit: maxStoredBytes, Got: n, Advice: advice}
+	}
+	return g.checkApp(name)
 }
 
 // activate makes a version the active one. If instead is not 0, it must be the version that is active now. If the
@@ -261,7 +272,7 @@ func (g *registry) remove(name string, version uint32) (removed []*locuspb.Funct
 		}
 	}
 	for _, i := range removed {
-		if len(g.withHash(i.Hash)) == 0 && !slices.Contains(modules, i.Hash) {
+		if !g.hasModule(i.Hash) && !slices.Contains(modules, i.Hash) {
 			modules = append(modules, i.Hash)
 		}
 	}
