@@ -20,6 +20,9 @@ export interface Schema<Input = unknown, Output = Input> {
   };
 }
 
+/** A function that makes a validator takes no memory in the module, but runs in each call. */
+export type Validator<Input = unknown, Output = Input> = Schema<Input, Output> | (() => Schema<Input, Output>);
+
 const codeInvalid = 400;
 const maxIssues = 10;
 /** The schemas of zod 4 that functions use. warmSchemas adds their parts to the set while it iterates over it. */
@@ -110,8 +113,15 @@ function coercesNull(schema: { _zod?: { def: ZodDefinition }; _def?: ZodDefiniti
  * Returns a function that validates its argument, and passes the validator's output to f. `partition` is the option of
  * a confined function. The node has checked the caller's grant only for the partition in the original argument.
  */
-export function validated(schema: Schema, f: (argument: never) => unknown, partition?: string) {
-  const standard = schema["~standard"];
+export function validated(
+  schema: Validator,
+  f: (argument: never) => unknown,
+  partition?: string,
+): (argument: unknown) => unknown {
+  // The schemas of some libraries are functions too.
+  if (typeof schema === "function" && !("~standard" in schema))
+    return (argument) => validated(schema(), f, partition)(argument);
+  const standard = (schema as Schema)["~standard"];
   if (!standard)
     throw new TypeError(`the option "args" must be a Standard Schema, such as z.object({...}) of zod 3.24 or later`);
   if ("_zod" in schema) parts.add(schema);

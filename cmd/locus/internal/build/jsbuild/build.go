@@ -26,6 +26,9 @@ const (
 	maxImage = 12 << 20
 	// largeImage is reached only with libraries or large constants.
 	largeImage = 3 << 20
+
+	memoryAdvice = `import less, keep large constants in a keyspace, or write "args: () => z.object(...)" ` +
+		"to make a validator only when its function is called"
 )
 
 // Options configure a build.
@@ -112,8 +115,8 @@ func assemble(ctx context.Context, runtime *wasm.Runtime, engine []byte, script 
 	isApp := bytes.Contains(manifest, []byte("\napp "))
 	heap := float64(len(image)-engineStackTop) / 2e6 // the image has room for a second copy
 	if len(image) > maxImage {
-		return nil, fmt.Errorf("the code and the top level need %.1f MB, which leaves too little memory for calls: "+
-			"import less, or keep large constants in a keyspace", heap)
+		return nil, fmt.Errorf("the code and the top level need %.1f MB, which leaves too little memory for calls: %s",
+			heap, memoryAdvice)
 	} else if len(image) > largeImage && !isApp {
 		fmt.Fprintf(log, "note: each call starts from a copy of %.1f MB; if a library prepares itself on first use, "+
 			"use it once at the top level, or every call pays for that\n", heap)
@@ -155,6 +158,8 @@ func load(ctx context.Context, runtime *wasm.Runtime, linked *module, script *sc
 			return nil, errors.New(failed.Message)
 		} else if errors.Is(err, api.ErrFuelExhausted) {
 			return nil, fmt.Errorf("the top level of the script did not end within %d instructions", int64(buildFuel))
+		} else if errors.As(err, new(*api.LimitError)) {
+			return nil, errors.New("the code and the top level need too much memory: " + memoryAdvice)
 		} else if err != nil {
 			return nil, err
 		}

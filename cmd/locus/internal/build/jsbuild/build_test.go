@@ -84,6 +84,7 @@ func TestBuildErrors(t *testing.T) {
 		f + `crypto.randomUUID()`:                                             `main.js:2: TypeError: the top level runs once`,
 		f + `for (;;);`:                                                       `the top level of the script did not end`,
 		f + `self.a = new ArrayBuffer(7e6)`:                                   `leaves too little memory`,
+		f + `self.a = new ArrayBuffer(12e6)`:                                  `need too much memory`,
 		`export function f() {}`:                                              `exports no function`,
 		`export const f = sdk.procedure({keyspace: "a"}, () => 1)`:            `main.js:1: TypeError: the option "keyspace" is none of`,
 		`sdk.table("t"); export const f = sdk.view(() => 1)`:                  `because f lists no tables or keyspaces, so table("t") needs a definition`,
@@ -146,6 +147,7 @@ func TestValidatedArguments(t *testing.T) {
 		export const days = echo(z.coerce.number().default(30)), nullable = echo(z.number().nullable().default(30));
 		export const onlyNull = echo(z.null().transform(() => "all")), needed = echo(z.number());
 		export const limit = echo(z.number().nullable().default(30).transform((n) => n ?? "unlimited"));
+		export const deferred = echo(() => z.object({p: z.string().trim()}), "p:string");
 		export const day = echo(z.coerce.date()), optional = echo(z.coerce.number().nullable().default(30));
 		class Tenant { constructor(name) { this.name = name.toLowerCase() } }
 		export const wrapped = echo(z.object({p: z.string().transform((name) => new Tenant(name))}), "p:string");
@@ -182,6 +184,7 @@ func TestValidatedArguments(t *testing.T) {
 		{"limit", "null", `"unlimited"`}, {"optional", "null", "null"}, {"day", "null", "invalid argument"},
 		{"wrapped", `{"p":"acme"}`, `{"p":{"name":"acme"}}`}, {"wrapped", `{"p":"Acme"}`, changed},
 		{"renamed", `{"p":"acme"}`, `{"q":"acme"}`}, {"renamed", `{"p":"acme "}`, changed},
+		{"deferred", `{"p":"acme","q":1}`, `{"p":"acme"}`}, {"deferred", `{"p":"acme "}`, changed},
 		// A validator may convert the partition, as long as the value names the same one.
 		{"nested", `{"org":{"id":"7"}}`, `{"org":{"id":7}}`}, {"nested", `{"org":{"id":"007"}}`, changed},
 		{"uuid", `{"p":"A` + uuid + `"}`, `{"p":"a`}, {"uuid", `{"p":"B` + uuid + `"}`, changed},

@@ -110,4 +110,5 @@ range({ init: (at: Date) => +at, add: (n) => n, merge: (n) => n });
 // A validator or a format can deliver other values.
 declare const toDate: { "~standard": { validate(value: unknown): { value: Date }; types?: { input: string; output: Date } } };
 procedure({ args: toDate }, (_, at) => typeOf(at).is<Date>(true));
+procedure({ args: () => toDate }, (_, at) => typeOf(at).is<Date>(true));
 map({ format: "bytes" }, (value: Uint8Array) => [value.length]);
