@@ -368,8 +368,8 @@ func (j *Job) Wait(ctx context.Context) error {
 	}
 }
 
-// Pause stops the job until Resume. When it returns, no node works on the job. That can take 30 seconds if a node does not
-// answer.
+// Pause stops the job until Resume. When it returns, no node works on the job. If a node does not answer, that takes
+// 4 seconds for the function of an app, and otherwise up to 30.
 func (j *Job) Pause(ctx context.Context) error {
 	return j.change(ctx, &locuspb.ChangeJobRequest{Wanted: locuspb.JobState_JOB_STATE_PAUSED})
 }

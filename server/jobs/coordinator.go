@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
 // Times of a grant. It is renewed long before it ends, so that a coordinator that is replaced interrupts nothing.
@@ -22,13 +23,16 @@ const (
 	AskBefore = grantTime - renewAfter - time.Second
 	// restTime is how long a node keeps an order for a job that needs no grant, before it responds.
 	restTime = 2 * time.Minute
+	// CheckTime is how long a node may take steps of an app's job after it has read the job's record (rule J8).
+	CheckTime = 3 * time.Second
 )
 
 // maxCounts is the number of attempts to count what a job has done at one timestamp. A job that was canceled ends after
 // that with what it knows, and is counted again later.
 const maxCounts = 5
 
-// Action is what a coordinator wants to be done next. Exactly one field is set, but Lost goes with Make.
+// Action is what a coordinator wants to be done next. Exactly one field is set, but Lost goes with Make, and Wait
+// may go with Order.
 type Action struct {
 	// Save is the job's new record. It must replace the one that the coordinator knows, and no other.
 	Save *locuspb.Job
@@ -37,7 +41,7 @@ type Action struct {
 	// Make: the rows of the job's pipeline are needed. Lost is a store whose outputs can't be read; 0: none is known.
 	Make bool
 	Lost ids.StoreID
-	// Wait is how long there is nothing to do, unless the record changes.
+	// Wait is how long there is nothing to do, unless the record changes. With Order, it bounds the wait for answers.
 	Wait time.Duration
 	// End: the coordinator has nothing left to do.
 	End bool
@@ -49,6 +53,9 @@ type Coordinator struct {
 	job       *locuspb.Job // as it is stored
 	run       uint64       // 0: the job is not claimed yet
 	maxOffset time.Duration
+
+	quickStops bool          // all nodes follow rule J8
+	stopping   hlc.Timestamp // when this coordinator began to stop the job; 0: it has not
 
 	// asked is set if a node may need a grant that is newer than the last one (rule J4).
 	asked           bool
@@ -107,6 +114,7 @@ func (c *Coordinator) Changed(job *locuspb.Job) {
 		c.failure = nil
 	}
 	c.job = job
+	c.stopping = 0 // the job may have been resumed between the two records
 }
 
 // Next returns what to do now. nodes is the number of the cluster's nodes.
@@ -224,10 +232,31 @@ func (c *Coordinator) fail() Action {
 	})
 }
 
-// stop makes all nodes confirm that they take no further steps, or waits until the grant has ended (rule R12).
+// Checked reports whether rule J8 applies to a job.
+//
+// Rule J8: A node takes steps of an app's job only shortly after it has read that the job should run.
+// The deadline of a step is at most CheckTime after the beginning of a linearizable read of the record. So a
+// coordinator that has seen a request to stop waits only CheckTime for a node that is down, paused or cut off, and not
+// until the grant ends. The price is that the job stalls while its record is unavailable, so other jobs are exempt. So
+// is an optimistic trigger, whose call can take longer than CheckTime.
+//
+// Without it: while a node is down, each trigger and schedule delays a deploy by up to 30 seconds.
+//
+// Tests: TestJ8….
+func Checked(j *locuspb.Job) bool {
+	_, _, inApp := appfmt.Split(api.JobFunction(j.Work))
+	return inApp && !j.Work.Options.GetTrigger().GetOptimistic()
+}
+
+// stop makes all nodes confirm that they take no further steps, or waits until none can (rules R12 and J8).
 func (c *Coordinator) stop(now hlc.Timestamp, nodes int) Action {
-	if len(c.confirmed) < nodes && now <= c.lastStep() {
-		return Action{Order: c.order(locuspb.JobOrder_STOP)}
+	last := c.lastStep()
+	if c.quickStops && Checked(c.job) {
+		c.stopping = cmp.Or(c.stopping, now)
+		last = min(last, c.stopping.Add(CheckTime+c.maxOffset))
+	}
+	if len(c.confirmed) < nodes && now <= last {
+		return Action{Order: c.order(locuspb.JobOrder_STOP), Wait: last.Sub(now) + time.Millisecond}
 	}
 	if c.job.Wanted == locuspb.JobState_JOB_STATE_PAUSED {
 		return c.save(func(j *locuspb.Job) { j.State = j.Wanted })

@@ -12,6 +12,7 @@
 //
 // Nodes take steps under a grant, which ends at the deadline in the record. So a job that is paused or canceled stands
 // still everywhere once its record says so: either all nodes have confirmed it, or the deadline has passed (rule R12).
+// The steps of an app's job have a deadline of only seconds (rule J8).
 // The progress in the ranges is removed only after the last deadline (rule R13), and counted before (rule J3). The
 // grant of an idle job is not renewed until a node asks for it (rule J4).
 //

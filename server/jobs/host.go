@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // Cluster is what a Host needs of its node.
@@ -39,6 +40,9 @@ const reclaimPause = time.Second
 
 // Host runs the coordinators of the jobs whose records lie on this node.
 type Host struct {
+	// Gate is the cluster's version. It may be replaced before the first job is set.
+	Gate *version.Gate
+
 	cluster   Cluster
 	maxOffset time.Duration
 	log       *slog.Logger
@@ -84,7 +88,7 @@ func (c *Counts) change(j *locuspb.Job, by int64) {
 
 // NewHost makes a host without coordinators.
 func NewHost(c Cluster, maxOffset time.Duration, log *slog.Logger) *Host {
-	h := &Host{cluster: c, maxOffset: maxOffset, log: log, running: make(map[string]*hosted)}
+	h := &Host{Gate: new(version.Gate), cluster: c, maxOffset: maxOffset, log: log, running: make(map[string]*hosted)}
 	h.nodes.other, h.nodes.probes = make(chan struct{}), make(map[ids.StoreID]chan struct{})
 	return h
 }
@@ -186,6 +190,7 @@ func (s *shell) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		s.notice()
 		s.tendPipeline(ctx)
+		s.c.quickStops = s.Gate.Version() >= version.QuickStops
 		a := s.c.Next(s.cluster.Now(), len(s.cluster.Nodes()))
 		switch {
 		case a.End:
@@ -196,7 +201,7 @@ func (s *shell) run(ctx context.Context) {
 			}
 		case a.Order != nil:
 			switch {
-			case s.order(ctx, a.Order):
+			case s.order(ctx, a.Order, a.Wait):
 			case Ended(s.c.job.State): // nobody waits for the job, and its ranges may be unavailable for long
 				s.wait(ctx, backoff.Next())
 			default:

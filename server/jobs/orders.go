@@ -28,10 +28,13 @@ type answer struct {
 
 // order sends an order to all nodes, and waits for their answers, or until one of them or a change of the record or of the
 // nodes makes another action necessary. An order to work is repeated until then, for each node at its own pace. order
-// returns false if there should be a pause before the next action.
-func (s *shell) order(life context.Context, o *locuspb.JobOrder) bool {
+// returns false if there should be a pause before the next action. It ends after limit, unless that is 0.
+func (s *shell) order(life context.Context, o *locuspb.JobOrder, limit time.Duration) bool {
 	ctx, cancel := context.WithCancel(life)
 	defer cancel()
+	if limit > 0 {
+		defer time.AfterFunc(limit, cancel).Stop()
+	}
 	otherNodes := s.nodes.changed() // before the list, so that no change is missed
 	nodes, repeated := s.cluster.Nodes(), o.Kind == locuspb.JobOrder_WORK
 	answers := make(chan answer)

@@ -169,6 +169,7 @@ func New(life context.Context, c Config) *Host {
 	h.catalog = jobcatalog.New(c.KV)
 	h.survey = consumerSurvey{sinks: map[string]hlc.Timestamp{}, positions: map[string]sinkPosition{}, failed: map[string]failedJob{}}
 	h.coordinators = jobs.NewHost(h.Cluster(), c.Clock.MaxOffset(), c.Log)
+	h.coordinators.Gate = c.Gate
 	h.worker = &jobWorker{Config: c, life: life, records: h.Records, countNow: h.countNow}
 	c.Pipelines.host = h
 	return h

@@ -17,6 +17,8 @@ const (
 	keptFor = 30 * time.Second
 	// leastLease is the time that a job lease must have left for a step to begin.
 	leastLease = time.Second
+	// checkEvery is how often a node that takes steps of an app's job reads its record (rule J8).
+	checkEvery = jobs.CheckTime / 3
 	// pauseTrusted is how long a node takes a job for paused without reading its record, unless an order comes.
 	pauseTrusted = 5 * time.Minute
 )
@@ -53,12 +55,12 @@ func (r *jobRun) awaitLease() hlc.Timestamp {
 		news := r.mu.news
 		r.mu.Unlock()
 		if deadline > now.Add(leastLease) {
-			return deadline
+			return r.stepDeadline()
 		}
 		select {
 		case <-news:
 		case <-r.ctx.Done():
-			return deadline
+			return r.deadline()
 		}
 	}
 }

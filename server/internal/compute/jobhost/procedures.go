@@ -60,7 +60,7 @@ func (r *jobRun) stepWithProcedure(id ids.RangeID, s raftstore.Step) (raftstore.
 	}
 	var out raftstore.StepResult
 	failure := r.runProcedure(id, s.Call, found.Calls, func(t *locuspb.TransactRequest, ran raftstore.Ran) (*raftstore.Rider, error) {
-		s.Deadline = r.deadline()
+		s.Deadline = r.stepDeadline()
 		return s.Rider(found.Calls, ran, &out), r.checkNewRecords(t, found.Calls[:ran.Calls], s.Filter)
 	})
 	if raftstore.Prevented(failure) {
@@ -69,7 +69,7 @@ func (r *jobRun) stepWithProcedure(id ids.RangeID, s raftstore.Step) (raftstore.
 	}
 	if failure != nil {
 		s.Seen = found.Progress
-		s.Deadline = r.deadline()
+		s.Deadline = r.stepDeadline()
 		s.MaxKeys = 1
 		s.MaxSkipped = s.MaxSkipped - found.Skips
 		s.Failed, s.Failure = found.Calls[0].Key, failure

@@ -1,6 +1,7 @@
 package jobhost
 
 import (
+	"context"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -11,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/jobs"
 )
 
 // visit runs job steps in one range until nothing is left to do there, or until another node leads it.
@@ -37,7 +39,7 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 			}
 		}
 		r.w.Functions.Audit.Count(r.job.Owner, "job", r.layout.ID)
-		deadline := r.deadline()
+		deadline := r.stepDeadline()
 		step := raftstore.Step{Job: r.name, Span: r.span, Deadline: deadline, Seen: seen, MaxKeys: most, Work: work}
 		out, err := r.stepOrSkip(id, step, failing)
 		unspent = max(0, most-out.Keys)
@@ -66,11 +68,34 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 	}
 }
 
-// deadline returns the expiry of the newest job lease.
+// deadline returns the latest deadline that a step can have got.
 func (r *jobRun) deadline() hlc.Timestamp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if jobs.Checked(r.job) {
+		return min(r.mu.deadline, hlc.Timestamp(r.checked.Load()).Add(jobs.CheckTime))
+	}
 	return r.mu.deadline
+}
+
+// stepDeadline returns the deadline for a step, after it has read the job's record if rule J8 requires that. If the
+// read fails or the job is being stopped, the deadline stays, and the range refuses steps once it has passed.
+func (r *jobRun) stepDeadline() hlc.Timestamp {
+	if !jobs.Checked(r.job) {
+		return r.deadline()
+	}
+	r.checking.Lock()
+	defer r.checking.Unlock()
+	if now := r.w.Clock.Now(); now > hlc.Timestamp(r.checked.Load()).Add(checkEvery) {
+		ctx, cancel := context.WithTimeout(r.ctx, jobs.CheckTime)
+		defer cancel()
+		j, _, err := r.w.records.Job(ctx, r.job.Id)
+		same := err == nil && j.GetCreated() == r.job.Created && sameSettings(j, r.job)
+		if same && j.Wanted == locuspb.JobState_JOB_STATE_RUNNING {
+			r.checked.Store(uint64(now))
+		}
+	}
+	return r.deadline()
 }
 
 // stepFailed notes if a step that has failed may still be applied (rule R12).

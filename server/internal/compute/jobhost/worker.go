@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -374,6 +375,10 @@ type jobRun struct {
 	// prepare sets these. function is the zero value if the job has none.
 	layout   keys.Layout
 	function functions.Function
+	// checked is the timestamp before the last read that found the job running (rule J8). The holder of checking, which
+	// comes before mu, makes the next read.
+	checked  atomic.Uint64
+	checking sync.Mutex
 
 	mu struct {
 		sync.Mutex
