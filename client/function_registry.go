@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"time"
 
@@ -75,6 +76,9 @@ func (db *DB) RegisterModule(ctx context.Context, module []byte, opts ...Registe
 	return db.RegisterApp(ctx, "", module, opts...)
 }
 
+// maxAppRegistrations bounds the attempts of RegisterApp whose outcome is unknown.
+const maxAppRegistrations = 3
+
 // RegisterApp is RegisterModule for a module that defines an app. Its functions get names such as "tickets:reserve", and can
 // access only that app. It needs the permission admin on the app's two keyspaces. It is one step of "locus deploy", and
 // creates no tables, queues, triggers or schedules.
@@ -88,7 +92,7 @@ func (db *DB) RegisterApp(ctx context.Context, app string, module []byte, opts .
 			o.onStage(stage)
 		}
 	}
-	all, err := call(ctx, db, false, ifSupported(db, "registering a whole module", func(ctx context.Context, c service) (all []*locuspb.FunctionInfo, err error) {
+	register := func(ctx context.Context, c service) (all []*locuspb.FunctionInfo, err error) {
 		report("uploading the module")
 		stream, err := c.RegisterModule(ctx, &locuspb.RegisterModuleRequest{Module: module, Inactive: o.inactive, App: app})
 		for err == nil {
@@ -101,11 +105,19 @@ func (db *DB) RegisterApp(ctx context.Context, app string, module []byte, opts .
 			return all, nil
 		}
 		return nil, err
-	}))
-	if err != nil {
-		return nil, public(err, nil)
 	}
-	return convert(all, functionInfo), nil
+
+	// An app's registration is safe to repeat, because nodes activate only the module that its last deploy has recorded.
+	// The call does not count as repeatable, because that would limit each attempt to less than a compilation takes.
+	for attempt := 1; ; attempt++ {
+		all, err := call(ctx, db, false, ifSupported(db, "registering a whole module", register))
+		if err == nil {
+			return convert(all, functionInfo), nil
+		}
+		if app == "" || attempt == maxAppRegistrations || ctx.Err() != nil || !errors.As(err, new(*AmbiguousError)) {
+			return nil, public(err, nil)
+		}
+	}
 }
 
 // RegisterFunction stores a WebAssembly module, of up to 8 MiB by default, as the next version of a function, and

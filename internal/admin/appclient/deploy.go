@@ -91,6 +91,7 @@ type deploy struct {
 	migrations []Migration                   // as the plan has found them
 	forecasts  []func(context.Context) error // the surveys of a dry run
 	paused     []string                      // the migrations that this deploy has paused, and not resumed
+	outdated   []*client.Job                 // the triggers and schedules that have to be paused to get the new code
 	idle       atomic.Bool                   // the deploy only waits, so that another one may take its lease
 }
 
@@ -122,7 +123,8 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 	defer rawclient.Of(db).Audit(ctx, "deploy", "hash="+d.hash, app)(&err)
 	for _, k := range absent {
 		if k.ID == 0 {
-			err = db.CreateKeyspace(ctx, k.Name, client.KeyspaceOptions{Protected: true, Group: k.Group})
+			options := client.KeyspaceOptions{Protected: true, Group: k.Group}
+			err = repeatIfAmbiguous(func() error { return db.CreateKeyspace(ctx, k.Name, options) })
 		} else {
 			err = db.AlterKeyspace(ctx, k.Name, client.KeyspaceChange{Protected: new(true)})
 		}
@@ -296,6 +298,23 @@ func (d *deploy) register(ctx context.Context, opts ...client.RegisterOption) er
 	registered, err := d.db.RegisterApp(ctx, d.name, d.module.Code, opts...)
 	d.Functions = append(d.Functions, registered...)
 	return err
+}
+
+// removeFunction removes all versions of a function, if it has any.
+func (d *deploy) removeFunction(ctx context.Context, name string) error {
+	err := repeatIfAmbiguous(func() error { return errorOf(d.db.RemoveFunction(ctx, name)) })
+	if errors.As(err, new(*client.FunctionNotFoundError)) {
+		return nil
+	}
+	return err
+}
+
+// repeatIfAmbiguous makes a request a second time if its node has failed before it answered.
+func repeatIfAmbiguous(request func() error) error {
+	if err := request(); !errors.As(err, new(*client.AmbiguousError)) {
+		return err
+	}
+	return request()
 }
 
 // activate makes the module's functions the active versions. It saves the record first, because nodes activate only

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/locuskv/locus/client"
@@ -139,7 +140,11 @@ func (d *deploy) planJob(f appdef.Function) error {
 	// A job changes its version when it is resumed. It is held until then, so that the next deploy resumes it if this
 	// one is interrupted.
 	d.Held = with(d.Held, f.Name)
+	if deployed {
+		d.outdated = append(d.outdated, job)
+	}
 	d.add(switching, "run "+titleOf(j)+" with this code", func(ctx context.Context) error {
+		d.pauseOutdated(ctx)
 		err := job.Pause(ctx)
 		if err == nil {
 			err = job.Resume(ctx, client.Version(d.versionOf(f).Version))
@@ -151,6 +156,16 @@ func (d *deploy) planJob(f appdef.Function) error {
 		return d.catchUp(ctx, job) // only a running trigger notices that it has lost changes
 	})
 	return nil
+}
+
+// pauseOutdated pauses the outdated jobs together, because each pause takes seconds while a node is down.
+func (d *deploy) pauseOutdated(ctx context.Context) {
+	var pauses sync.WaitGroup
+	for _, job := range d.outdated {
+		pauses.Go(func() { _ = job.Pause(ctx) }) // the job's own step repeats this, and reports the error
+	}
+	pauses.Wait()
+	d.outdated = nil
 }
 
 // planPause plans a pause of a job if deploys manage it and it is running. It marks the job as paused and held, so that

@@ -31,6 +31,7 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 	d.Plan = Plan{Steps: []string{}}
 	d.steps = [phases][]step{}
 	d.forecasts = nil
+	d.outdated = nil
 
 	d.App, err = Describe(ctx, d.db, d.name)
 	if err == nil {

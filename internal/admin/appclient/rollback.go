@@ -64,7 +64,7 @@ func (d *deploy) withdraws() bool { return d.Rollback || d.Withdraw }
 func (d *deploy) planUndeclaredFunctions() {
 	dropped := slices.DeleteFunc(d.functionNames(), func(name string) bool { return !d.dropsFunction(name) })
 	for _, name := range dropped {
-		remove := func(ctx context.Context) error { return errorOf(d.db.RemoveFunction(ctx, name)) }
+		remove := func(ctx context.Context) error { return d.removeFunction(ctx, name) }
 		isMigration := findMigration(d.migrations, member(name)).State != "" // nobody else calls it
 		if d.withdraws() || isMigration {
 			d.add(enforcing, "withdraw function "+member(name), remove)
