@@ -35,7 +35,7 @@ type Options struct {
 	Strings []string
 	// Required names those of the Strings that cannot be null, so that an empty field is the empty string.
 	Required []string
-	// JSON names the columns, in any case, whose texts are taken as they are if they are JSON objects or arrays.
+	// JSON names the columns, in any case, whose texts are taken as they are if they are JSON.
 	JSON []string
 	// Text keeps every value of a table as text, and makes text of the numbers and booleans in other formats.
 	Text bool

@@ -345,8 +345,11 @@ func (c *column) appendValue(dst, text []byte) ([]byte, error) {
 	case c.ambiguous && readNumeral(bytes.TrimSpace(text)).notation&pointEither != 0:
 		return dst, fmt.Errorf("field %q can be read in two ways: %s with --types %s, %s with --types %s",
 			c.name, text, shellWord(c.name+"=number"), bytes.ReplaceAll(text, []byte("."), nil), shellWord(c.name+"=comma"))
-	case c.hasJSON && bytes.IndexAny(text, "{[") == 0 && json.Valid(text):
+	case c.hasJSON && json.Valid(text):
 		return append(dst, text...), nil
+	case c.hasJSON && bytes.IndexAny(text, "{[") == 0:
+		return dst, fmt.Errorf("field %q: %q is not valid JSON; to keep it as text, add --types %s",
+			c.name, newSample(text, 0).text, shellWord(c.name+"=text"))
 	case c.kind == Text:
 		return output.AppendText(dst, text), nil
 	case c.kind == Bool:
