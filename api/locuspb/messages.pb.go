@@ -41,7 +41,8 @@ type Message struct {
 	Later   bool   `protobuf:"varint,13,opt,name=later,proto3" json:"later,omitempty"`
 	DelayMs int64  `protobuf:"varint,14,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	Task    []byte `protobuf:"bytes,15,opt,name=task,proto3" json:"task,omitempty"` // the id that the task of a later call gets; empty: that of the message
-	// cancel: in place of a call, the message deletes `task`, whose user key is the argument. From cluster version 21.
+	// cancel: in place of a call, the message deletes `task`. With an argument, it is first passed on to that user key.
+	// From cluster version 21.
 	Cancel        bool `protobuf:"varint,16,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,7 +1,6 @@
 package jobeval
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -23,18 +22,20 @@ import (
 //
 // Tests: TestQ12….
 func (e Eval) Cancel(key []byte, m *locuspb.Message) error {
-	home := slices.Concat(key[:keys.Layout{}.HeaderLen()], m.Argument)
-	if !bytes.Equal(key, home) {
-		next := &locuspb.Message{Key: home, Function: m.Function, Argument: m.Argument, Task: m.Task, Cancel: true}
+	// Only the message to the sender names the task's key. It is passed on even if both keys are the same, because the
+	// call waits in the outbox while its range has no room for tasks.
+	if len(m.Argument) > 0 {
+		home := slices.Concat(key[:keys.Layout{}.HeaderLen()], m.Argument)
+		next := &locuspb.Message{Key: home, Function: m.Function, Task: m.Task, Cancel: true}
 		e.Emit(Effects{Sent: []*locuspb.Message{next}}, key, Cause{})
 		return nil
 	}
 
-	mark := appfmt.CancelMark(home, m.Task)
+	mark := appfmt.CancelMark(key, m.Task)
 	if err := e.MayWrite(mark); err != nil {
 		return err
 	}
-	task, err := e.Record(keyrecord.Task, home, m.Task)
+	task, err := e.Record(keyrecord.Task, key, m.Task)
 	if err != nil {
 		return e.Fail(err)
 	}
