@@ -3,6 +3,7 @@ package functions
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -71,6 +72,32 @@ func (f *Manager) CheckMessage(m *locuspb.Message) error {
 		return nil
 	}
 	return cmp.Or(message.CheckLater(m), f.Gate.Refuse(version.Apps), f.CheckKey(m.Function, m.Key))
+}
+
+// MayCommit reports whether a call of the function may commit, as far as the node can tell without waiting.
+//
+// Rule U32: A call of an app's active version commits only while that version is active.
+// A call checks this after its reads. A deploy rewrites the definition of a table between the activation and a
+// migration, so a call that has passed the check, and writes the table, commits before the migration or has a conflict.
+// A refused call is repeated with the new version.
+//
+// Without it: a call that has waited for a key inserts a row in the old form, where the migration has already passed.
+//
+// Tests: TestU32….
+func (f Function) MayCommit() bool {
+	if !f.Active || f.owner == nil || !InApp(f.Runnable.Name()) {
+		return true
+	}
+	active, _ := Choose(f.owner.Map.FunctionVersions(f.Runnable.Name()), f.Runnable.Name(), 0)
+	return f.owner.Lease.Current() && active.GetVersion() == f.Version
+}
+
+// CheckCommit is MayCommit for a caller that can wait for the node's lease. Its error makes a client repeat the call.
+func (f Function) CheckCommit(ctx context.Context) error {
+	if f.MayCommit() || f.owner.Lease.await(ctx) == nil && f.MayCommit() {
+		return nil
+	}
+	return &api.UnavailableError{Reason: fmt.Sprintf("function %q may have been replaced during the call", f.Runnable.Name())}
 }
 
 // Localize redirects the stored call of an app's function to the active version in the app that has the call's key.

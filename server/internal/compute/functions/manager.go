@@ -115,6 +115,8 @@ type Function struct {
 	Runnable udf.Runnable
 	Version  uint32 // 0: native
 	Hash     string // of the module; empty: native
+	// Active says that a call has asked for the active version, and not for this one.
+	Active   bool
 	owner    *Manager
 	compiled *compiled // nil: native
 }

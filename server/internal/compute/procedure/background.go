@@ -54,6 +54,7 @@ func (r *Runner) StartTask(t raftstore.ProcedureTask, done func(error)) {
 		done(&api.FunctionNotFoundError{Name: q.Function, Version: q.Version})
 		return
 	}
+	f.Active = true // this matters only in an app, whose tasks name no version
 	r.StartWork(context.Background(), &Work{
 		Range: ids.RangeID(t.Request.RangeId), Bounds: t.Request.BoundsEpoch, Function: f, Codec: q.Codec,
 		Caller: t.Task.Caller, ShowsRecords: t.Task.Change != nil,
@@ -209,6 +210,11 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 
 // commit is TxOptions.Commit.
 func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error) {
+	if err := b.Function.CheckCommit(ctx); err != nil {
+		b.refusal = err
+		return nil, err
+	}
+
 	last := b.made[len(b.made)-1]
 	rider, err := b.Rider(t, raftstore.Ran{Calls: len(b.made), Changed: b.changed, Result: last.result.Result})
 	if err != nil {

@@ -45,6 +45,7 @@ type call struct {
 	r        *Runner
 	req      *locuspb.Request
 	function udf.Runnable
+	resolved functions.Function // has function, for the check before a commit
 	caller   authorize.Principal
 	asCaller bool            // the function has only the caller's grants
 	gone     <-chan struct{} // closed when the caller has disconnected, or the node stops
@@ -244,6 +245,11 @@ func (c *call) account() {
 // commit is TxOptions.Commit. The loop decides what follows a rejection. Any other response goes to the caller, who
 // alone may retry a commit whose outcome is unknown.
 func (c *call) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error) {
+	if err := c.resolved.CheckCommit(ctx); err != nil {
+		c.answer = kvclient.ErrorResponse(err)
+		return nil, errAnswered
+	}
+
 	t.Outcome = &locuspb.Outcome{Result: c.result}
 	for _, m := range t.Messages {
 		m.Caller = c.req.GetProcedure().Caller

@@ -75,6 +75,7 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 		return err
 	}
 	c := &call{r: r, req: req, function: f.Runnable, deadline: DeadlineOf(req), memory: r.Account(r.claimant(ctx))}
+	c.resolved = f
 	if c.caller, c.asCaller = r.Principal(q.Caller), functions.AsCaller(f.Runnable); c.asCaller {
 		// An older node may still have a build of a native procedure without the option.
 		if err := r.Gate.Refuse(version.Applications); err != nil {

@@ -26,4 +26,4 @@ export const index = trigger({ on: posts }, (_tx, { value }) => {
   if (value?.id === 7) throw new Error("the search index has no room for this post");
 });
 export const digest = schedule("0 3 * * *", (tx) => comments.count(tx, {}));
-export const trimTexts = migration({ on: comments }, (tx, row: any) => comments.put(tx, row));
+export const trimTexts = migration({ on: comments }, (tx, row) => comments.put(tx, row));
