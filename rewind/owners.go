@@ -112,6 +112,22 @@ func (r *run) checkTriggers(ctx context.Context) error {
 	return cmp.Or(unseen, err)
 }
 
+// checkMigrations refuses a table with an unfinished migration, which would not return to the rows that it has passed.
+func (r *run) checkMigrations(ctx context.Context) error {
+	all, err := appclient.Migrations(ctx, r.db, r.Keyspace)
+	if errors.Is(err, appclient.ErrNoApp) || errors.As(err, new(*client.DeniedError)) {
+		return nil
+	}
+	for _, m := range all {
+		selected := r.Table == "" || r.Table == appfmt.Name(r.Keyspace, m.Table)
+		if selected && m.Unfinished() {
+			return invalid(`the migration %s would not return to the rows that it has passed: cancel its job in `+
+				`"locus job list", rewind, and then deploy the migration under a new name`, m.Name)
+		}
+	}
+	return err
+}
+
 // hasTables reports whether a keyspace is protected, or has a stored definition that the user may read.
 func (r *run) hasTables(ctx context.Context, k client.KeyspaceInfo) (found bool, err error) {
 	switch {

@@ -145,7 +145,7 @@ func with(ctx context.Context, db *client.DB, o Options, f func(*run) error) (Re
 	defer hold(ctx, db, r.nowAt)()
 	err := r.findTables(ctx)
 	if err == nil && r.owners.ofTables && partitioned(r.keyspace) {
-		err = cmp.Or(r.checkLayouts(ctx), r.checkTriggers(ctx))
+		err = cmp.Or(r.checkLayouts(ctx), r.checkTriggers(ctx), r.checkMigrations(ctx))
 	}
 	if err == nil && o.Where != "" {
 		r.where, err = r.filter(ctx)

@@ -39,8 +39,10 @@ type Record struct {
 	// Held names the triggers and schedules that deploys have paused. A deploy resumes only these.
 	Held     []string `json:"held,omitempty"`
 	Counters []string `json:"counters,omitempty"` // the counters that were declared and have not been pruned
-	// History has the fingerprints of the definitions that led to the present one, which is the last.
+	// History has the fingerprints of the app's definitions, each once. The last is that of the latest deploy.
 	History []string `json:"history,omitempty"`
+	// RollingBack says that the latest deploy is a rollback that has not finished.
+	RollingBack bool `json:"rolling_back,omitempty"`
 }
 
 // Read returns the record of an app, or an error that wraps ErrNoApp.

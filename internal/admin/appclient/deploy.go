@@ -31,10 +31,13 @@ type Module struct {
 
 // Options are the options of Deploy.
 type Options struct {
-	DryRun   bool         // only make the plan, and read the rows that it concerns
-	Prune    bool         // remove what the code does not declare
-	Withdraw bool         // remove the functions and indexes that the code does not declare, as a rollback does
-	OnStep   func(string) // is called before each step; it may be nil
+	DryRun   bool // only make the plan, and read the rows that it concerns
+	Prune    bool // remove what the code does not declare
+	Withdraw bool // remove the functions and indexes that the code does not declare, as a rollback does
+	// AllowUnmigrated activates the code although rows break its fields, if it has a migration for their table.
+	AllowUnmigrated bool
+
+	OnStep func(string) // is called before each step; it may be nil
 	// OnMigration is called when a migration of about so many rows runs. It may be nil. The deploy then reports how many
 	// rows have been visited, and finally calls end.
 	OnMigration func(name string, rows int64) (report func(visited int64), end func())
@@ -54,7 +57,8 @@ type Plan struct {
 
 // The phases of a deploy, in their order.
 const (
-	checking   = iota // checks of the rows, for which migrations pause; a failure leaves all else as it was
+	checking   = iota // checks of the rows, which change nothing and need no lease
+	pausing           // the pause of the migrations that run other code
 	skipping          // the records of migrations on new tables
 	adding            // changes that the old code does not notice
 	altering          // changes that the new code needs; they wait until no build of a unique index can fail
@@ -117,6 +121,10 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 		err = d.dryRun(ctx)
 	}
 	if err != nil || o.DryRun || len(d.Steps) == 0 {
+		return d.Plan, err
+	}
+
+	if err := d.runPhase(ctx, checking); err != nil {
 		return d.Plan, err
 	}
 
@@ -232,8 +240,14 @@ func (d *deploy) apply(ctx context.Context) error {
 	if err := d.plan(ctx); err != nil {
 		return err
 	}
-	if err := d.runPhase(ctx, checking); err != nil {
-		return err
+	if len(d.steps[pausing]) > 0 { // a migration has changed rows since they were checked
+		err := d.runPhase(ctx, pausing)
+		if err == nil {
+			err = d.runPhase(ctx, checking)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	if err := d.register(ctx, client.Inactive()); err != nil {
 		return d.stoppedAt(adding, "store the module", err)
@@ -249,27 +263,27 @@ func (d *deploy) apply(ctx context.Context) error {
 		d.Definition = d.module.Definition
 	}
 
-	for phase := checking + 1; phase < phases; phase++ {
+	for phase := pausing + 1; phase < phases; phase++ {
 		if err := d.runPhase(ctx, phase); err != nil {
 			return err
 		}
 	}
 
 	d.Unfinished = false
-	d.forgetLater()
+	d.RollingBack = false
 	if err := d.save(ctx); err != nil {
 		return d.stoppedAt(phases, "record its end", err)
 	}
 	return nil
 }
 
-// runPhase runs the steps of a phase. Except during the checks, it saves the app's record before each.
+// runPhase runs the steps of a phase. From the first change on, it saves the app's record before each.
 func (d *deploy) runPhase(ctx context.Context, phase int) (err error) {
 	for _, s := range d.steps[phase] {
 		if d.OnStep != nil {
 			d.OnStep(s.text)
 		}
-		if phase != checking {
+		if phase > pausing {
 			err = d.save(ctx)
 		}
 		if err == nil {

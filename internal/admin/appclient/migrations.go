@@ -132,8 +132,8 @@ func readMigration(ctx context.Context, db *client.DB, app string, item client.I
 	return m, nil
 }
 
-// unfinished reports whether the migration has a job that can continue.
-func (m *Migration) unfinished() bool {
+// Unfinished reports whether the migration has a job that can continue.
+func (m *Migration) Unfinished() bool {
 	return m.State == MigrationRunning || m.State == MigrationPaused
 }
 
@@ -168,13 +168,13 @@ func (d *deploy) planMigrations() error {
 		declared := d.code.Migrates(m.Name)
 		current := declared && m.version == d.versionOf(*d.code.Function(m.Name)).Version
 		if m.State == MigrationRunning && !current {
-			d.add(checking, "pause migration "+m.Name, func(ctx context.Context) error {
+			d.add(pausing, "pause migration "+m.Name, func(ctx context.Context) error {
 				d.paused = append(d.paused, m.Name)
 				return pauseUnlessEnded(ctx, job)
 			})
 		}
 
-		if !declared && m.unfinished() {
+		if !declared && m.Unfinished() {
 			d.unused("unfinished migration "+m.Name, job.Cancel)
 		}
 
@@ -214,13 +214,13 @@ func pauseUnlessEnded(ctx context.Context, job *client.Job) error {
 func (d *deploy) planMigration(declared appdef.Migration) error {
 	m := findMigration(d.migrations, declared.Name)
 	has, exists := d.Tables[declared.Table]
-	colocated := has.Colocated && d.code.Table(declared.Table).Partition == ""
+	colocated := (has.Colocated || !exists) && d.code.Table(declared.Table).Partition == ""
 	moved := m.Table != declared.Table || m.record.Colocated != colocated
 
 	switch {
 	case m.record.Done:
 		return nil
-	case !exists:
+	case !exists && len(d.steps[migrating]) == 0: // otherwise an earlier migration may fill the table
 		// This precedes the creation of the table, so that no later deploy migrates the rows that this code writes.
 		d.add(skipping, "skip migration "+declared.Name+", because its table is new", func(ctx context.Context) error {
 			return d.saveMigration(ctx, declared.Name, migrationRecord{Table: declared.Table, Done: true})
@@ -229,7 +229,7 @@ func (d *deploy) planMigration(declared appdef.Migration) error {
 	case m.State == MigrationLost:
 		return errors.New("it has begun, but its job was canceled or deleted, or the rows were restored; " +
 			"remove it if it has finished, or else give it a new name and let it skip the rows that it has changed")
-	case m.unfinished() && moved:
+	case m.Unfinished() && moved:
 		return errors.New("its table cannot change or get a partition until it has finished")
 	case m.State == "" || m.State == MigrationPending:
 		id := appfmt.Name(d.name, declared.Name)
@@ -253,7 +253,8 @@ func (d *deploy) saveMigration(ctx context.Context, name string, r migrationReco
 func (d *deploy) migrate(ctx context.Context, m Migration) (err error) {
 	version := client.Version(d.versionOf(*d.code.Function(m.Name)).Version)
 	job := d.db.Job(m.record.Job)
-	if m.State == "" || m.State == MigrationPending {
+	err = d.table(m.Table).Fence(ctx, d.run) // calls of the previous code may still be committing (rule U32)
+	if err == nil && (m.State == "" || m.State == MigrationPending) {
 		job, err = d.startMigration(ctx, m, version)
 	}
 	if err != nil {
@@ -291,25 +292,38 @@ func (d *deploy) startMigration(ctx context.Context, m Migration, version client
 		return nil, err
 	}
 
-	t, ks := d.table(m.Table), d.db.Keyspace(d.name)
-	span := ks.Span(txn.Prefix([]byte(appfmt.Reserved)).End, nil)
-	if m.record.Colocated {
-		span = ks.Prefix(t.ReservedPrefix())
-	}
 	f := client.NewFunc[any, any](appfmt.Name(d.name, m.Name), version)
-	return f.Apply(ctx, span, nil, client.JobID(m.record.Job), client.Where(t.Condition()))
+	return f.Apply(ctx, d.spanOf(&m), nil, client.JobID(m.record.Job), client.Where(d.table(m.Table).Condition()))
+}
+
+// spanOf returns the span that has the rows of a migration's table.
+func (d *deploy) spanOf(m *Migration) client.Span {
+	ks := d.db.Keyspace(d.name)
+	if m.record.Colocated {
+		return ks.Prefix(d.table(m.Table).ReservedPrefix())
+	}
+	return ks.Span(txn.Prefix([]byte(appfmt.Reserved)).End, nil)
 }
 
 // await reports the progress of a migration until its job no longer runs.
 func (d *deploy) await(ctx context.Context, job *client.Job, m *Migration) error {
-	s, err := d.survey(ctx, m.Table, tables.Spec{})
-	if err != nil {
-		return err
+	// The job counts keys, and between the rows of a partitioned table there are those of indexes and other tables.
+	var keys, rows int64
+	t := d.table(m.Table)
+	for item, err := range d.db.Keyspace(d.name).Scan(ctx, d.spanOf(m), client.KeysOnly()) {
+		if err != nil {
+			return err
+		}
+		keys++
+		if t.Owns(item.Key) {
+			rows++
+		}
 	}
+
 	report := func(int64) {}
 	if d.OnMigration != nil {
 		var end func()
-		report, end = d.OnMigration(m.Name, s.Records)
+		report, end = d.OnMigration(m.Name, rows)
 		defer end()
 	}
 
@@ -319,16 +333,8 @@ func (d *deploy) await(ctx context.Context, job *client.Job, m *Migration) error
 			return err
 		}
 		m.follow(d.name, j)
-
-		// The span of a partitioned table has other keys too, so the share of the keys stands for that of the rows.
-		visited := int64(j.Visited)
-		if !m.record.Colocated {
-			visited = int64(float64(s.Records) * float64(j.Visited) / float64(max(j.Total, 1)))
-		}
-		if m.State == MigrationDone {
-			visited = s.Records
-		}
-		report(min(visited, s.Records))
+		share := min(float64(j.Visited)/float64(max(keys, 1)), 1)
+		report(int64(share * float64(rows)))
 
 		if m.State != MigrationRunning {
 			return nil

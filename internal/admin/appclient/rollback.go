@@ -24,8 +24,7 @@ func fingerprint(definition string) string {
 	return fmt.Sprintf("%.6x", sha256.Sum256(text))
 }
 
-// planHistory decides whether the deploy is a rollback, and adds its definition to the history. The later definitions
-// stay there until the deploy has finished, so that the repeat of an interrupted rollback is one too.
+// planHistory decides whether the deploy is a rollback, and makes its definition the last of the history.
 func (d *deploy) planHistory() {
 	own := fingerprint(d.module.Definition)
 
@@ -37,10 +36,12 @@ func (d *deploy) planHistory() {
 		d.History = slices.Compact(append(d.History, fingerprint(d.Definition)))
 	}
 
-	if !slices.Contains(d.History, own) {
-		d.History = append(d.History[max(0, len(d.History)+1-maxHistory):], own)
+	if i := slices.Index(d.History, own); i < 0 || i < len(d.History)-1 {
+		d.RollingBack = i >= 0
 	}
-	d.Rollback = d.History[len(d.History)-1] != own
+	d.Rollback = d.RollingBack
+	others := without(d.History, own)
+	d.History = append(others[max(0, len(others)+1-maxHistory):], own)
 }
 
 // superseded reports whether this module's version of a function is older than the active one.
@@ -49,11 +50,6 @@ func (d *deploy) superseded(f appdef.Function) bool {
 	return slices.ContainsFunc(d.Functions, func(v client.FunctionInfo) bool {
 		return v.Name == own.Name && v.Active && v.Version > own.Version
 	})
-}
-
-// forgetLater removes the definitions after that of this deploy from the history.
-func (d *deploy) forgetLater() {
-	d.History = d.History[:slices.Index(d.History, fingerprint(d.module.Definition))+1]
 }
 
 // withdraws reports whether the deploy removes the functions and indexes that the code does not declare.
@@ -120,18 +116,22 @@ func (d *deploy) planUndeclaredIndex(t *tables.Table, x tables.Index, hasSchema 
 
 // stoppedAt returns the error of a deploy that has failed at a step, with the state in which that leaves the app.
 func (d *deploy) stoppedAt(phase int, step string, err error) error {
-	state := "The previous code is still active"
+	state := "The code from before this deploy is still active"
 	switch {
-	case phase > activating || !slices.ContainsFunc(d.code.Functions, d.inactive):
-		state = "The new code is active"
+	case phase > activating || d.Hash == d.hash && !slices.ContainsFunc(d.code.Functions, d.inactive):
+		state = fmt.Sprintf("The new code is active (module %.12s)", d.hash)
 	case phase == activating:
-		state = fmt.Sprintf(`Either code may be active, as "locus app show %s" tells`, d.name)
+		state = "The new or the previous code is active"
 	case !slices.ContainsFunc(d.Functions, func(f client.FunctionInfo) bool { return f.Active }):
 		state = "No code is active yet"
 	}
+
+	advice := "Remove the cause and deploy again, which continues there, or deploy the previous code"
 	if len(d.paused) > 0 {
-		state += ", and migration " + strings.Join(d.paused, ", ") + " is paused"
+		state += ", and migration " + strings.Join(d.paused, ", ") + " is paused until a deploy of its code"
 	}
-	return fmt.Errorf("the deploy has stopped at %q: %w\n%s. Remove the cause and deploy again, "+
-		"which continues there, or deploy the previous code", step, err, state)
+	if phase == checking {
+		advice = "Remove the cause, and deploy again"
+	}
+	return fmt.Errorf("the deploy has stopped at %q: %w\n%s. %s", step, err, state, advice)
 }

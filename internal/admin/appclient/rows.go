@@ -54,52 +54,72 @@ func (d *deploy) planSchema(name string, has, want tables.Spec) {
 	}
 }
 
-// planCheck plans to refuse the deploy if rows break a definition, and no migration is going to change them.
+// planCheck plans to refuse the deploy if rows break a definition, because the code would then read values that its
+// types rule out.
 func (d *deploy) planCheck(name string, want tables.Spec) {
-	if d.migrates(name) {
+	// Required fields without a schema are checked after the migrations, and new code is activated in any case.
+	beforehand := want.Schema != nil || d.Rollback
+	if d.migrates(name) && (d.AllowUnmigrated || !beforehand) {
 		d.forecast(name, want, func(s *tables.Survey) {
 			if s.Broken.Records > 0 {
-				d.Findings = append(d.Findings,
-					describe(name, s, s.Broken, "the new fields until they are migrated, and the new code can read them"))
+				d.Findings = append(d.Findings, describe(name, s, s.Broken, "the new fields")+
+					"; until they are migrated, the new code gets their old values")
 			}
 		})
 		return
 	}
 
-	d.forecast(name, want, func(s *tables.Survey) { d.foresee(brokenRows(name, s)) })
-
-	// A deploy of newer code that only adds required fields activates that code first, so that it can fill them in.
-	if want.Schema != nil || d.Rollback {
+	check := func(s *tables.Survey) error {
+		if s.Broken.Records > 0 && d.migrates(name) {
+			return fmt.Errorf(`%s; the new code would read them before its migration has, so declare the field `+
+				`as they have it until then, with "?" if it can be missing, or add --allow-unmigrated`,
+				describe(name, s, s.Broken, "the fields in the code"))
+		}
+		return brokenRows(name, s)
+	}
+	d.forecast(name, want, func(s *tables.Survey) { d.foresee(check(s)) })
+	if beforehand {
 		d.add(checking, "check the rows of "+name, func(ctx context.Context) error {
 			s, err := d.survey(ctx, name, want)
 			if err != nil {
 				return err
 			}
-			return brokenRows(name, s)
+			return check(s)
 		})
 	}
 }
 
 // verify marks the enforced schema as checked if all rows obey it. It leaves out the undeclared fields that no row has.
+// A writer can add such a field until that has been enforced, so another pass follows.
 func (d *deploy) verify(ctx context.Context, name string, declared, enforced tables.Schema) error {
-	s, err := d.survey(ctx, name, tables.Spec{Schema: enforced})
-	if err == nil {
-		err = brokenRows(name, s)
-	}
-	if err != nil {
-		return err
-	}
+	for accepted := len(enforced); ; {
+		s, err := d.survey(ctx, name, tables.Spec{Schema: enforced})
+		if err == nil {
+			err = brokenRows(name, s)
+		}
+		if err != nil {
+			return err
+		}
 
-	kept := slices.Clone(declared)
-	for _, c := range enforced[len(declared):] {
-		if n := s.Having[c.Name]; n > 0 {
-			kept = append(kept, c)
+		unused := func(c tables.Column) bool { return s.Having[c.Name] == 0 }
+		undeclared := slices.DeleteFunc(slices.Clone(enforced[len(declared):]), unused)
+		kept := slices.Concat(declared, undeclared)
+		narrowed := len(kept) < accepted
+		if err := d.table(name).SetSchema(ctx, d.run, kept, narrowed); err != nil {
+			return err
+		}
+		if narrowed {
+			accepted = len(kept)
+			continue
+		}
+
+		for _, c := range undeclared {
 			d.Warnings = append(d.Warnings, fmt.Sprintf(
 				"the field %q of %s is not in the code, but stays valid until a migration removes it from %s",
-				c.Name, name, rows(n)))
+				c.Name, name, rows(s.Having[c.Name])))
 		}
+		return nil
 	}
-	return d.table(name).SetSchema(ctx, d.run, kept, false)
 }
 
 // brokenRows returns an error if a survey has found rows that break a schema.
@@ -107,8 +127,8 @@ func brokenRows(name string, s *tables.Survey) error {
 	if s.Broken.Records == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s; add a migration that corrects them, or declare the field as they have it, "+
-		`with "?" if it can be missing`, describe(name, s, s.Broken, "the fields in the code"))
+	return fmt.Errorf(`%s; declare the field as they have it, with "?" if it can be missing, `+
+		"until a migration has corrected them", describe(name, s, s.Broken, "the fields in the code"))
 }
 
 // forecastIndexes lets a dry run count the rows that new indexes would refuse.

@@ -286,14 +286,26 @@ func (s scope) schemaError(r *Row, before []byte) error {
 // To tighten a schema, set it as unchecked, then read all records, and then set it as checked (rule T60). The caller
 // must exclude other changes of the schema meanwhile.
 func (t *Table) SetSchema(ctx context.Context, run Runner, schema Schema, unchecked bool) error {
+	return t.redefine(ctx, run, func(s *stored) {
+		s.Schema = schema
+		s.SchemaUnchecked = unchecked && schema != nil
+	})
+}
+
+// Fence returns once all transactions that have used the table so far have committed, or can no longer commit.
+func (t *Table) Fence(ctx context.Context, run Runner) error {
+	return t.redefine(ctx, run, func(s *stored) { s.LastID++ })
+}
+
+// redefine changes the stored definition and its copies.
+func (t *Table) redefine(ctx context.Context, run Runner, change func(*stored)) error {
 	err := run.Transact(ctx, func(tx txn.Tx) error {
 		d, err := t.load(tx)
 		if err != nil {
 			return err
 		}
 		next := d.edit()
-		next.Schema = schema
-		next.SchemaUnchecked = unchecked && schema != nil
+		change(next)
 		return t.store(tx, next)
 	})
 	if err != nil {

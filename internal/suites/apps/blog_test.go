@@ -108,12 +108,15 @@ func TestAMigrationMakesRowsObeyNewFields(t *testing.T) {
 		renamed := version{fields: "title:string"}
 		_, err := b.try(t.Context(), renamed, appclient.Options{})
 		require.ErrorContains(t, err, `1 of the 1 row in posts break the fields in the code, such as (1): the field "title" is missing`)
-		require.ErrorContains(t, err, "The previous code is still active")
+		require.ErrorContains(t, err, "The code from before this deploy is still active")
 		require.False(t, b.app().Unfinished)
 
 		renamed.functions = "fill"
 		renamed.fill = `[{"op": "table.update", "table": ":posts", "key": [1], "set": {"title": "a", "name": null}}]`
-		b.deploy(renamed)
+		_, err = b.try(t.Context(), renamed, appclient.Options{})
+		require.ErrorContains(t, err, "the new code would read them before its migration has")
+		_, err = b.try(t.Context(), renamed, appclient.Options{AllowUnmigrated: true})
+		require.NoError(t, err)
 		require.Equal(t, appclient.MigrationDone, b.migration().State)
 		require.EqualValues(t, 1, b.migration().Changed)
 		require.ErrorContains(t, b.put(`{"id": 2, "title": "b", "name": "b"}`), `the field "name" is not declared`)

@@ -5,6 +5,7 @@ package apps
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,7 +16,9 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/rewind"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
@@ -74,7 +77,6 @@ func TestAMigrationVisitsEachRowOnceThroughARollback(t *testing.T) {
 				require.Less(t, visited, 200)
 
 				plan = bob.deploy(second)
-				require.False(t, plan.Rollback)
 				require.Contains(t, fmt.Sprint(plan.Warnings), "does not return to the part of posts")
 				second.fields += " more:bool?"
 				ann.deploy(second)
@@ -216,9 +218,10 @@ func TestADryRunCountsRows(t *testing.T) {
 		require.Contains(t, plan.Obstacles[0], `1 of the 1500 rows in posts break the fields in the code, such as (7)`)
 		require.Contains(t, plan.Obstacles[1], `2 of the 1500 rows in posts break the index bySlug, such as (1400)`)
 
-		plan, err = b.try(t.Context(), version{fields: "slug:string", functions: "fill"}, appclient.Options{DryRun: true})
+		plan, err = b.try(t.Context(), version{fields: "slug:string", functions: "fill"},
+			appclient.Options{DryRun: true, AllowUnmigrated: true})
 		require.NoError(t, err)
-		require.Contains(t, plan.Findings[0], "1 of the 1500 rows in posts break the new fields until they are migrated")
+		require.Contains(t, plan.Findings[0], "1 of the 1500 rows in posts break the new fields")
 
 		empty := module(`{"queues": ["visits"], "functions": [{"name": "do"}]}`)
 		plan, err = appclient.Deploy(t.Context(), c.DB, "blog", empty, appclient.Options{DryRun: true, Prune: true})
@@ -265,4 +268,124 @@ func TestAMigrationMeetsARestore(t *testing.T) {
 		_, err = b.try(t.Context(), second, appclient.Options{})
 		require.ErrorContains(t, err, "the rows were restored")
 	})
+}
+
+func TestATableIsNotRewoundBehindItsMigration(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		b := blog{t, c.DB}
+		b.deploy(version{})
+		b.load(3, "")
+		job := b.halt(version{functions: "fill"})
+		at, err := c.DB.Now(t.Context())
+		require.NoError(t, err)
+
+		o := rewind.Options{Keyspace: "blog", Table: "blog:posts", At: at}
+		_, err = rewind.Apply(t.Context(), c.DB, o)
+		require.ErrorContains(t, err, "the migration fill would not return")
+		require.NoError(t, job.Cancel(t.Context()))
+		_, err = rewind.Apply(t.Context(), c.DB, o)
+		require.NoError(t, err)
+	})
+}
+
+// A cluster that skips a release gets a table, the migration that fills it, and one of that table in one deploy.
+func TestAMigrationVisitsTheRowsThatAnEarlierOneAdds(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		b := blog{t, c.DB}
+		b.deploy(version{})
+		b.load(1, "")
+		deploy(t, c.DB, "blog", `{"tables": [{"name": "posts", "fields": ["id:integer"], "key": ["id"]},
+			{"name": "pages", "fields": ["id:integer"], "key": ["id"]}], "queues": ["visits"],
+			"functions": [{"name": "move"}, {"name": "fill"}],
+			"migrations": [{"name": "move", "table": "posts"}, {"name": "fill", "table": "pages"}]}`,
+			`move=[{"op": "table.insert", "table": ":pages", "record": {"id": 1}}]`,
+			`fill=[{"op": "queue.enqueue", "queue": "visits", "payload": 1}]`)
+		require.Equal(t, 1, b.visits())
+	})
+}
+
+func TestU32AWaitingCallGetsTheNewCode(t *testing.T) {
+	const first = `{"tables": [{"name": "posts", "fields": ["id:integer", "slug:string?"], "key": ["id"]},
+		{"name": "hot", "fields": ["id:integer"], "key": ["id"]}], "functions": [{"name": "do"}, {"name": "add"}]}`
+	const add = `add=[{"op": "table.put", "table": ":hot", "record": {"id": 1}},
+		{"op": "table.put", "table": ":posts", "record": {"id": 7, "slug": %q}}]`
+
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		deploy(t, c.DB, "blog", first, fmt.Sprintf(add, "old"))
+
+		// A transaction reserves the row for which the call waits, from before the activation until after the deploy.
+		var calls sync.WaitGroup
+		release := make(chan struct{})
+		begin := func() {
+			calls.Go(func() {
+				_, err := c.DB.Transact(t.Context(), func(tx *client.Tx) error {
+					_, _, err := tx.Portable().GetForUpdate("blog", tuple.MustPack(nil, "hot", 1))
+					<-release
+					return err
+				})
+				assert.NoError(t, err)
+			})
+			time.Sleep(time.Millisecond)
+			calls.Go(func() {
+				_, err := call(t, c.DB, "blog:add", "null")
+				assert.NoError(t, err)
+			})
+			time.Sleep(time.Millisecond)
+		}
+		_, err := appclient.Deploy(t.Context(), c.DB, "blog", module(first, fmt.Sprintf(add, "new")),
+			appclient.Options{OnStep: func(string) { begin() }})
+		close(release)
+		calls.Wait()
+		require.NoError(t, err)
+
+		row, err := call(t, c.DB, "blog:do", `{"ops": [{"op": "table.get", "table": ":posts", "key": [7]}]}`)
+		require.NoError(t, err)
+		require.Contains(t, row, `"slug":"new"`)
+	})
+}
+
+// The commit stands for one that has passed its check before the activation, and arrives after the migration.
+func TestU32ALateCommitConflictsWithTheMigration(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		b := blog{t, c.DB}
+		b.deploy(version{})
+		posts, err := tables.Open("blog:posts")
+		require.NoError(t, err)
+
+		runs := 0
+		_, err = c.DB.Transact(t.Context(), func(tx *client.Tx) error {
+			runs++
+			err := posts.Put(tx.Portable(), &tables.Row{JSON: []byte(`{"id":1}`)})
+			if runs == 1 {
+				b.deploy(version{functions: "fill"})
+			}
+			return err
+		})
+		require.NoError(t, err)
+		require.Equal(t, 2, runs)
+	})
+}
+
+// The writer adds the field at several moments of the pass that finds it unused.
+func TestAFieldThatAWriterAddsDuringTheCheckStaysKnown(t *testing.T) {
+	for delay := range 12 {
+		t.Run(fmt.Sprint(delay), func(t *testing.T) {
+			inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+				b := blog{t, c.DB}
+				b.deploy(version{fields: "old:string?"})
+				b.load(3, "")
+				c.Nodes[0].SetSyncDelay(2 * time.Millisecond)
+
+				written := make(chan error, 1)
+				_, err := b.try(t.Context(), version{}, appclient.Options{OnStep: func(step string) {
+					if step == "verify the fields of posts" {
+						time.AfterFunc(time.Duration(delay)*time.Millisecond, func() { written <- b.put(`{"id": 1, "old": "x"}`) })
+					}
+				}})
+				require.NoError(t, err)
+				accepted := <-written == nil
+				require.Equal(t, accepted, b.app().Tables["posts"].Schema.Column("old") != nil)
+			})
+		})
+	}
 }

@@ -25,6 +25,11 @@ func TestARollbackEndsAllOfTheLaterCode(t *testing.T) {
 
 	for name, before := range map[string]func(blog){
 		"at once": func(blog) {},
+		"after another rollback": func(b blog) {
+			b.deploy(version{functions: "other"})
+			b.deploy(first)
+			b.deploy(second)
+		},
 		"after an interrupted one": func(b blog) {
 			ctx, interrupt := context.WithCancel(b.t.Context())
 			defer interrupt()
@@ -82,8 +87,25 @@ func TestARollbackIsRefusedIfRowsLackItsFields(t *testing.T) {
 		b.load(3, `, "title": "a"`)
 
 		_, err := b.try(t.Context(), first, appclient.Options{})
-		require.ErrorContains(t, err, `3 of the 3 rows in posts break the fields in the code, such as (1): the field "name" is missing; add a migration`)
+		require.ErrorContains(t, err, `3 of the 3 rows in posts break the fields in the code, such as (1): the field "name" is missing; declare`)
 		require.NoError(t, b.put(`{"id": 4, "title": "a"}`))
+	})
+}
+
+func TestARefusedRollbackLetsAMigrationGoOn(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		b := blog{t, c.DB}
+		first := version{fields: "name:string"}
+		second := version{fields: "name:string?", functions: "fill"}
+		b.deploy(first)
+		b.load(50, `, "name": "a"`)
+		b.halt(second)
+		require.NoError(t, b.put(`{"id": 1}`))
+
+		end := b.begin(t.Context(), second)
+		_, err := b.try(t.Context(), first, appclient.Options{})
+		require.ErrorContains(t, err, "The code from before this deploy is still active. Remove")
+		require.NoError(t, end())
 	})
 }
 

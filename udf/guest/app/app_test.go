@@ -98,10 +98,11 @@ func TestIDs(t *testing.T) {
 func TestMigration(t *testing.T) {
 	ctx := t.Context()
 	db := locustest.New(t).DB
-	before := appguest.Module(`{"tables":[{"name":"posts","key":["id:integer"]}],"functions":[{"name":"add"}]}`,
+	before := appguest.Module(`{"tables":[{"name":"posts","fields":["id:integer","name:string","title:string"],"key":["id"]}],
+		"functions":[{"name":"add"}]}`,
 		`add=[{"op":"table.put","table":":posts","record":$}]`)
 	require.NoError(t, locustest.Deploy(ctx, db, "blog", before))
-	_, err := client.NewFunc[any, any]("add").Call(ctx, db.App("blog"), map[string]any{"id": 200, "name": "A"})
+	_, err := client.NewFunc[any, any]("add").Call(ctx, db.App("blog"), map[string]any{"id": 200, "name": "A", "title": ""})
 	require.NoError(t, err)
 
 	require.NoError(t, locustest.Deploy(ctx, db, "blog", goguest.Module(t, blogDir)))

@@ -37,6 +37,8 @@ To roll back, deploy the earlier code. Locus recognizes it by its declarations, 
 	name := appFlag(c)
 	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the plan, and count the rows that it would refuse or remove; change nothing")
 	c.Flags().BoolVar(&o.Withdraw, "withdraw", false, "remove the functions and indexes that the code does not declare, but no rows")
+	c.Flags().BoolVar(&o.AllowUnmigrated, "allow-unmigrated", false,
+		"activate the code although rows break its fields until its migrations have run")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove what the code does not declare, with its data")
 
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -132,8 +134,6 @@ func deploy(
 			return cmp.Or(reportPlan(env, plan, nil, lines...), err)
 		}
 		return reportPlan(env, plan, err, lines...)
-	case plan.Rollback:
-		return reportPlan(env, plan, err, "this was a rollback", "deployed "+app)
 	}
 	return reportPlan(env, plan, err, "deployed "+app)
 }
