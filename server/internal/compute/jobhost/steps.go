@@ -91,7 +91,8 @@ func (r *jobRun) stepDeadline() hlc.Timestamp {
 		defer cancel()
 		j, _, err := r.w.records.Job(ctx, r.job.Id)
 		same := err == nil && j.GetCreated() == r.job.Created && sameSettings(j, r.job)
-		if same && j.Wanted == locuspb.JobState_JOB_STATE_RUNNING {
+		// A resume counts only once the coordinator has acted on it, because until then a pause waits for no node.
+		if same && j.Wanted == locuspb.JobState_JOB_STATE_RUNNING && j.State == j.Wanted {
 			r.checked.Store(uint64(now))
 		}
 	}
