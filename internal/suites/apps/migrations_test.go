@@ -305,6 +305,17 @@ func TestAMigrationVisitsTheRowsThatAnEarlierOneAdds(t *testing.T) {
 }
 
 func TestU32AWaitingCallGetsTheNewCode(t *testing.T) {
+	t.Run("administrator", func(t *testing.T) {
+		testWaitingCall(t, func(_ *testing.T, c *locustest.Cluster) *client.DB { return c.DB })
+	})
+	t.Run("user", func(t *testing.T) { // the check of the user's grants chooses the version
+		testWaitingCall(t, func(t *testing.T, c *locustest.Cluster) *client.DB {
+			return c.User(t, "web", client.AppGrant(client.PermissionExecute, "blog"))
+		})
+	})
+}
+
+func testWaitingCall(t *testing.T, connect func(*testing.T, *locustest.Cluster) *client.DB) {
 	const first = `{"tables": [{"name": "posts", "fields": ["id:integer", "slug:string?"], "key": ["id"]},
 		{"name": "hot", "fields": ["id:integer"], "key": ["id"]}], "functions": [{"name": "do"}, {"name": "add"}]}`
 	const add = `add=[{"op": "table.put", "table": ":hot", "record": {"id": 1}},
@@ -312,6 +323,9 @@ func TestU32AWaitingCallGetsTheNewCode(t *testing.T) {
 
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
 		deploy(t, c.DB, "blog", first, fmt.Sprintf(add, "old"))
+		caller := connect(t, c)
+		_, err := call(t, caller, "blog:add", "null")
+		require.NoError(t, err)
 
 		// A transaction reserves the row for which the call waits, from before the activation until after the deploy.
 		var calls sync.WaitGroup
@@ -327,12 +341,12 @@ func TestU32AWaitingCallGetsTheNewCode(t *testing.T) {
 			})
 			time.Sleep(time.Millisecond)
 			calls.Go(func() {
-				_, err := call(t, c.DB, "blog:add", "null")
+				_, err := call(t, caller, "blog:add", "null")
 				assert.NoError(t, err)
 			})
 			time.Sleep(time.Millisecond)
 		}
-		_, err := appclient.Deploy(t.Context(), c.DB, "blog", module(first, fmt.Sprintf(add, "new")),
+		_, err = appclient.Deploy(t.Context(), c.DB, "blog", module(first, fmt.Sprintf(add, "new")),
 			appclient.Options{OnStep: func(string) { begin() }})
 		close(release)
 		calls.Wait()
@@ -341,7 +355,7 @@ func TestU32AWaitingCallGetsTheNewCode(t *testing.T) {
 		row, err := call(t, c.DB, "blog:do", `{"ops": [{"op": "table.get", "table": ":posts", "key": [7]}]}`)
 		require.NoError(t, err)
 		require.Contains(t, row, `"slug":"new"`)
-	})
+	}, locustest.Permissions())
 }
 
 // The commit stands for one that has passed its check before the activation, and arrives after the migration.

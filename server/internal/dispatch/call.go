@@ -77,7 +77,7 @@ func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 	if !call.DryRun && f.Runnable.Kind() == udf.KindReadWrite && req.Session == nil {
 		return f, false, errNoSession
 	}
-	f.Active = call.Version == 0
+	f.Active = call.Version == 0 || ctx.Value(functions.AskedActive{}) != nil
 	call.Version, call.ReadOnly = f.Version, f.Runnable.Kind() == udf.KindReadOnly
 	if req.Idempotency.GetUntilMs() != 0 && (call.ReadOnly || f.Runnable.Kind() == udf.KindPure) {
 		req.Idempotency = nil // the caller has not asked for the key, and the call is safe to repeat

@@ -146,6 +146,9 @@ func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, d
 			b.refuse(req, s.err, done)
 			return
 		}
+		if call.Version == 0 && functions.InApp(call.Function) { // rule U32 needs to know that
+			ctx = context.WithValue(ctx, functions.AskedActive{}, true)
+		}
 		call.Version = f.Version
 		if isView || len(call.Key) == 0 || functions.AsCaller(f.Runnable) { // the runner of views redacts by itself
 			b.next(ctx, req, 0, func(resp *locuspb.Response) {

@@ -74,6 +74,10 @@ func (f *Manager) CheckMessage(m *locuspb.Message) error {
 	return cmp.Or(message.CheckLater(m), f.Gate.Refuse(version.Apps), f.CheckKey(m.Function, m.Key))
 }
 
+// AskedActive is a key of a request's context. It says that the call has named no version, and that the check of the
+// caller's grants has set the active one.
+type AskedActive struct{}
+
 // MayCommit reports whether a call of the function may commit, as far as the node can tell without waiting.
 //
 // Rule U32: A call of an app's active version commits only while that version is active.
