@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/local"
 	"github.com/locuskv/locus/udf/wasm"
@@ -134,7 +135,11 @@ func TestMigrationOnACluster(t *testing.T) {
 		module, _, err := buildSource(t, source+`
 			export const run = sdk.procedure((tx, row) => (row && t.put(tx, row), [...t.scan(tx)]));`)
 		require.NoError(t, err)
-		require.NoError(t, locustest.Deploy(t.Context(), db, "blog", module))
+		m := appclient.Module{Code: module}
+		m.Definition, err = wasm.Definition(t.Context(), module)
+		require.NoError(t, err)
+		_, err = appclient.Deploy(t.Context(), db, "blog", m, appclient.Options{AllowUnmigrated: true})
+		require.NoError(t, err)
 	}
 	run := func(row string) string {
 		f := client.NewFunc[json.RawMessage, json.RawMessage]("run")

@@ -35,8 +35,10 @@ To roll back, deploy the earlier code. Locus recognizes it by its declarations, 
 
 	var o appclient.Options
 	name := appFlag(c)
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the plan, and count the rows that it would refuse or remove; change nothing")
-	c.Flags().BoolVar(&o.Withdraw, "withdraw", false, "remove the functions and indexes that the code does not declare, but no rows")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false,
+		"show the plan, and count the rows that it would refuse or remove; change nothing")
+	c.Flags().BoolVar(&o.Withdraw, "withdraw", false,
+		"remove the functions and indexes that the code does not declare, but no rows")
 	c.Flags().BoolVar(&o.AllowUnmigrated, "allow-unmigrated", false,
 		"activate the code although rows break its fields until its migrations have run")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove what the code does not declare, with its data")
