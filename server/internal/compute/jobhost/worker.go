@@ -15,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -378,7 +379,7 @@ type jobRun struct {
 	// checked is the timestamp before the last read that found the job running (rule J8). The holder of checking, which
 	// comes before mu, makes the next read.
 	checked  atomic.Uint64
-	checking sync.Mutex
+	checking machine.Mutex
 
 	mu struct {
 		sync.Mutex
