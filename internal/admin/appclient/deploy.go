@@ -48,7 +48,7 @@ type Plan struct {
 	Steps    []string `json:"steps"`
 	Unused   []string `json:"unused,omitempty"` // what the code does not declare, and Options.Prune would remove
 	Warnings []string `json:"warnings,omitempty"`
-	// Rollback says that the app has had the definition of this code before its present one.
+	// Rollback says that the app has had the definition of this code in an earlier deploy.
 	Rollback bool `json:"rollback,omitempty"`
 	// Findings and Obstacles are what a dry run has found in the rows. The deploy would fail at an obstacle.
 	Findings  []string `json:"findings,omitempty"`

@@ -305,7 +305,7 @@ func (d *deploy) spanOf(m *Migration) client.Span {
 	return ks.Span(txn.Prefix([]byte(appfmt.Reserved)).End, nil)
 }
 
-// await reports the progress of a migration until its job no longer runs.
+// await reports the progress of a migration until its job ends or pauses.
 func (d *deploy) await(ctx context.Context, job *client.Job, m *Migration) error {
 	// The job counts keys, and between the rows of a partitioned table there are those of indexes and other tables.
 	var keys, rows int64

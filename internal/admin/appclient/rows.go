@@ -20,7 +20,7 @@ var ErrWouldFail = errors.New("the deploy would fail")
 //
 // Until the activation, writes may obey either schema, because both versions of the code can be running. After it they
 // must obey the new one, so that only stored rows can still break it. The migrations correct these, and a last pass
-// checks that they have. A field that the code no longer declares stays valid while rows have it, because code that
+// checks that they have. A field that the code does not declare stays valid while rows have it, because code that
 // copies a row also copies that field.
 func (d *deploy) planSchema(name string, has, want tables.Spec) {
 	t := d.table(name)
