@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/backup/internal/pending"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/record/keyrecord"
@@ -70,6 +71,9 @@ func (s *restorer) restoreTasks(ctx context.Context) error {
 			byID[t.ID].Rename = t.inCopy
 		}
 	}
+	if err := s.checkCancels(byID); err != nil {
+		return err
+	}
 	err = pending.Restore(ctx, s.db, s.index.Records, all, func(function string, version uint32) bool {
 		is := func(f client.FunctionInfo) bool { return f.Name == function && f.Version == version }
 		return status.ClusterID == s.manifest.Cluster && slices.ContainsFunc(cluster.functions, is) // each cluster has its own numbers
@@ -79,6 +83,24 @@ func (s *restorer) restoreTasks(ctx context.Context) error {
 	}
 	for _, t := range s.targets {
 		s.countTasks(t, byID[t.ID])
+	}
+	return nil
+}
+
+// checkCancels refuses to restore a message that names or cancels a task, unless all nodes know such messages. Otherwise
+// a canceled call could run.
+func (s *restorer) checkCancels(byID map[uint32]*pending.Keyspace) error {
+	if s.version >= uint32(version.Cancels) {
+		return nil
+	}
+	for m, err := range pending.Undelivered(s.index.Records, keys.Span{}) {
+		if err != nil {
+			return err
+		}
+		id, _ := keys.KeyspaceOf(m.Key)
+		if to := byID[uint32(id)]; len(m.Task) > 0 && to != nil && to.To != 0 {
+			return fmt.Errorf("the later calls of an app need cluster version %d: see locus upgrade", version.Cancels)
+		}
 	}
 	return nil
 }

@@ -50,6 +50,10 @@ func Unprotected(key []byte) bool {
 // task's key, and may be global.
 func CancelMark(home, task []byte) []byte { return []byte(string(home) + "\x19\x09" + string(task)) }
 
+// NoCancels is a key of a run's context. It says that the cluster may have a node that ignores the IDs of later calls, so
+// that a cancellation would not find their tasks.
+type NoCancels struct{}
+
 // Name returns the full name of an app's member.
 func Name(app, member string) string { return app + ":" + member }
 

@@ -21,6 +21,9 @@ func onTable(f func(txn.Tx, *tables.Table, *Op) (json.RawMessage, error)) func(t
 		if o.Verbatim {
 			t = t.Verbatim()
 		}
+		if o.KeepExpiry {
+			t = t.KeepingExpiry()
+		}
 		if o.TTL == "" {
 			return f(tx, t, o)
 		}

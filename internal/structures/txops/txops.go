@@ -79,6 +79,8 @@ type Op struct {
 
 	// Verbatim runs the operation on tables.Table.Verbatim.
 	Verbatim bool `json:"-"`
+	// KeepExpiry runs it on tables.Table.KeepingExpiry.
+	KeepExpiry bool `json:"-"`
 }
 
 // kind describes the operations with one name.

@@ -5,9 +5,11 @@ package apps
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -121,4 +123,34 @@ func TestAMigrationMakesRowsObeyNewFields(t *testing.T) {
 		require.EqualValues(t, 1, b.migration().Changed)
 		require.ErrorContains(t, b.put(`{"id": 2, "title": "b", "name": "b"}`), `the field "name" is not declared`)
 	})
+}
+
+// A migration that put its rows made them permanent, or began their time to live again.
+func TestAMigrationKeepsTheExpiryOfRows(t *testing.T) {
+	const script = `[{"op": "table.put", "table": ":posts", "record": {"id": 1, "name": "put"}},
+		{"op": "table.update", "table": ":posts", "key": [2], "set": {"name": "updated"}},
+		{"op": "table.put", "table": ":posts", "record": {"id": 3, "name": "extended"}, "ttl": "1d"}]`
+	for _, ttl := range []string{"per-record", "10h"} {
+		t.Run(ttl, func(t *testing.T) {
+			inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+				b := blog{t, c.DB}
+				v := version{fields: "name:string?", table: fmt.Sprintf(`, "ttl": %q`, ttl)}
+				b.deploy(v)
+				for id := 1; id <= 3; id++ {
+					require.NoError(t, b.do("table.put", fmt.Sprintf(`"record": {"id": %d}, "ttl": "1m"`, id)))
+				}
+				names := func() string {
+					page, err := call(t, c.DB, "blog:do", `{"ops": [{"op": "table.list", "table": ":posts"}]}`)
+					require.NoError(t, err)
+					return fmt.Sprint(regexp.MustCompile(`put|updated|extended`).FindAllString(page, -1))
+				}
+
+				v.functions, v.fill = "fill", script
+				b.deploy(v)
+				require.Equal(t, "[put updated extended]", names())
+				time.Sleep(time.Minute)
+				require.Equal(t, "[extended]", names())
+			})
+		})
+	}
 }

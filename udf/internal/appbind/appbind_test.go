@@ -23,7 +23,7 @@ func begin(t *testing.T, function string, home []byte) (*Run, *memstore.Txn) {
 	b, err := Bind("shop", function, entries())
 	require.NoError(t, err)
 	tx := memstore.Keyspaces{}.Begin()
-	return b.Begin(new(fulltx.Wrap(tx, noHooks{})), home), tx
+	return b.Begin(t.Context(), new(fulltx.Wrap(tx, noHooks{})), home), tx
 }
 
 func get(keyspace string, key ...any) func(*Run) error {

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/internal/structures/appdef"
@@ -24,6 +25,10 @@ import (
 // taskIDLen is the length of a task's ID. The ID of a later call is the base64 of its task's ID, its home, and the home
 // of the call that has made it. It does not name the app, so it stays valid in a restored copy.
 const taskIDLen = 24
+
+// earlyPrefix begins the ID of a later call that was made before the cluster supported cancellations. Its message has no
+// ID for the task, because a node of an earlier release would ignore that.
+const earlyPrefix = "~"
 
 // later sends a call of a procedure of the same module to its home, and returns its ID.
 func (r *Run) later(tx txn.Tx, op *txops.Op) (_ json.RawMessage, err error) {
@@ -64,11 +69,19 @@ func (r *Run) later(tx txn.Tx, op *txops.Op) (_ json.RawMessage, err error) {
 	binary.BigEndian.PutUint64(m.Task, uint64(time.Now().UnixNano()))
 	rand.Read(m.Task[8:])
 	id := base64.RawURLEncoding.EncodeToString(slices.Concat(m.Task, m.Key, r.home))
+	if r.noCancels {
+		id = earlyPrefix + id
+		m.Task = nil
+	}
 	return []byte(`{"id":"` + id + `"}`), txn.Send(tx, m)
 }
 
 // cancel marks a later call as canceled, and sends the message that deletes its task and the mark (rule Q12).
 func (r *Run) cancel(tx fulltx.Wrapped, id string) error {
+	if strings.HasPrefix(id, earlyPrefix) {
+		const reason = "the later call cannot be canceled, because it was made before the cluster's upgrade had finished"
+		return &txops.Refusal{Code: txops.CodeInvalid, Message: reason}
+	}
 	decoded, err := base64.RawURLEncoding.DecodeString(id)
 	home, sender, ok := tuple.Cut(decoded[min(len(decoded), taskIDLen):], 1)
 	if err != nil || !ok || len(sender) == 0 {

@@ -41,6 +41,7 @@ func (t *queueTx) AppQueues() (app string, queues []string, reserved bool) {
 func (r *Run) onTable(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) {
 	op.Table = appfmt.Resolve(r.b.app, op.Table)
 	op.Verbatim = true
+	op.KeepExpiry = r.b.migration
 	app, name, _ := appfmt.Split(op.Table)
 	if app != r.b.app {
 		return nil, denied("the table %.130q is not in its app; give the table a definition in the app's code", op.Table)

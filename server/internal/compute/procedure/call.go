@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/txops"
@@ -228,6 +229,9 @@ func (c *call) runOn(ctx context.Context, tx fulltx.Tx, refetch func(context.Con
 	q, began := c.req.GetProcedure(), time.Now()
 	if c.asCaller {
 		tx = c.caller.Restrict(ctx, tx, refetch)
+	}
+	if c.r.Gate.Version() < version.Cancels {
+		ctx = context.WithValue(ctx, appfmt.NoCancels{}, true)
 	}
 	out, err := c.last.Run(ctx, tx)
 	fuel.Charge(ctx, out.Fuel)
