@@ -56,7 +56,7 @@ func (r *Replica) roomToAdopt(depth uint32) error {
 // Each depth has more room than the one before, by more than one call adds. So a call waits only for deeper ones, and
 // chains have a greatest depth. Nor does it queue behind shallower calls: each depth has its own lanes in the due queue,
 // and a full range delivers messages to procedures one by one. Messages to other functions keep their order (rule Q2), and
-// dead tasks keep their room, so these can still block a range. Options.OnFull reports that.
+// dead tasks and those that are not due keep their room, so these can still block a range. Options.OnFull reports that.
 //
 // Without it: procedures send two messages for each that they get. Every task waits for room for its messages, and every
 // message for room for its task.

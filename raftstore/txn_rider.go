@@ -95,21 +95,33 @@ func (s *Store) runProcedure(r *Replica, req *locuspb.Request, run *taskRun, don
 		}}
 	}
 	s.opts.RunProcedure(ProcedureTask{Request: req, Task: run.task, Rider: rider}, func(failure error) {
-		switch {
-		case api.CodeOf(failure) == api.CodeUnavailable: // it is no attempt (rule Q1), but may last, so users get to see it
-			run.task.Error = jobeval.ShortError(failure)
-			r.submitJob(func(e jobEval) error { return e.postponeTask(run, e.TS.Add(blockedTaskPause)) }, done)
-		case failure == nil || Prevented(failure):
-			done(failure)
-		default:
-			r.submitJob(func(e jobEval) error {
-				if e.dueNow(&run.dueRecord) == nil {
-					return nil
-				}
-				return e.endTask(run, nil, jobeval.Effects{}, failure)
-			}, done)
+		if failure == nil {
+			done(nil)
+			return
 		}
+		r.submitJob(func(e jobEval) error { return e.failProcedure(run, failure) }, done)
 	})
+}
+
+// failProcedure ends a run that has not committed. It deletes a canceled task, because the message that would do so may
+// be waiting for the room that the task takes.
+func (e jobEval) failProcedure(run *taskRun, failure error) error {
+	rec := e.dueNow(&run.dueRecord)
+	if rec == nil {
+		return nil
+	}
+	_, canceled, err := e.b.reader.get(appfmt.CancelMark(run.key, run.id))
+	switch {
+	case err != nil:
+		return e.Fail(err)
+	case canceled:
+		e.DropRecord(rec)
+		return nil
+	case api.CodeOf(failure) == api.CodeUnavailable: // it is no attempt (rule Q1), but may last, so users get to see it
+		run.task.Error = jobeval.ShortError(failure)
+		return e.postponeTask(run, e.TS.Add(blockedTaskPause))
+	}
+	return e.endTask(run, nil, jobeval.Effects{}, failure)
 }
 
 // checkNotCanceled refuses the commit of a task whose mark exists or is locked (rule Q12). It does not wait for the lock,

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/record/keyrecord"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 )
 
@@ -92,6 +93,22 @@ func TestT33ACanceledTaskCommitsNothing(t *testing.T) {
 	b.outdated(b.ride(b.attempts[0].Rider(Ran{}), "a=0"))
 	b.want("a", "10")
 	b.want("p", "10")
+}
+
+// The message of a cancellation can wait behind a call for which the range has no room. If the canceled tasks stayed
+// until their messages arrive, a range that is full of them would never get that room.
+func TestQ12ACanceledTaskEndsWithoutItsMessage(t *testing.T) {
+	for _, failure := range []error{jobeval.ErrOutdated, &api.OverloadedError{}, &api.FunctionError{}} {
+		b := newProcedureBank(t)
+		id := b.later("a", 0, &locuspb.Task{Function: "procedure", Procedure: true})
+		b.ok(testRange, put(string(appfmt.CancelMark([]byte("a"), id)), ""))
+		b.outdated(b.ride(b.attempts[0].Rider(Ran{}), "a=0"))
+
+		b.ends[0](failure)
+		b.settle()
+		require.Nil(t, b.taskOn("a", id), "after %T", failure)
+		b.want("a", "10")
+	}
 }
 
 // Rule Q1 holds for procedures.
