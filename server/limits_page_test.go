@@ -6,11 +6,15 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 // The manual names every limit that a node reports, and no limit is reported twice, which would break /metrics.
 func TestEverySharedLimitIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../docs/operations/limits.md")
+	require.NoError(t, err)
+	sizing, err := os.ReadFile("../docs/operations/sizing.md")
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
@@ -19,7 +23,11 @@ func TestEverySharedLimitIsDocumented(t *testing.T) {
 		eventually(t, "it is ready", func() bool { return n.unready() == "" })
 		seen := make(map[string]bool)
 		for _, u := range n.alerts.Limits() {
-			require.Contains(t, string(page), "\n| "+u.Name+" |")
+			if u.Name == share.Mappings { // a limit of the machine, which has no owners
+				require.Contains(t, string(sizing), u.Name)
+			} else {
+				require.Contains(t, string(page), "\n| "+u.Name+" |")
+			}
 			require.False(t, seen[u.Name], u.Name)
 			seen[u.Name] = true
 		}

@@ -368,6 +368,7 @@ func (n *node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.history.Run(n.background, func() history.Reading { return takeReading(n) }) })
 	n.wg.Go(func() { n.inspect.AssumeKeyspaces(n.background, n.recovery) })
 	n.wg.Go(func() { n.inspect.FindOldTransactions(n.background) })
+	n.wg.Go(func() { n.alerts.CountMappings(n.background) })
 	n.wg.Go(func() { n.disk.Run(n.background, n.reporter.Refresh) })
 	return nil
 }

@@ -147,10 +147,10 @@ groups:
         annotations:
           summary: "The compactions of {{ $labels.instance }} do not keep up, so all writes are slowed"
       - alert: LocusManyTables
-        expr: locus_engine_tables > 50000 or locus_engine_tables > 0.8 * process_max_fds
+        expr: locus_engine_tables > 0.8 * process_max_fds
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is close to its limit of open files or memory mappings"
+          summary: "{{ $labels.instance }} is close to its limit of open files"
       - alert: LocusReplicaDamaged
         # The counter shows damage that was repaired between two scrapes: the disk or the memory is still to be looked at.
         expr: sum without (instance) (locus_replicas_damaged) > 0 or sum without (instance, result) (increase(locus_range_checks_total{result="damaged"}[1h])) > 0

@@ -324,13 +324,15 @@ tests:
       - {series: 'locus_write_pressure{instance="b"}', values: 0.3x10}
       - {series: 'locus_engine_tables{instance="a"}', values: 700 900}
       - {series: 'process_max_fds{instance="a"}', values: 1024 1024}
+      - {series: 'locus_engine_tables{instance="large"}', values: 90000 90000}
+      - {series: 'process_max_fds{instance="large"}', values: 1048576 1048576}
     alert_rule_test:
       - {alertname: LocusManyTables, eval_time: 0m}
       - alertname: LocusManyTables
         eval_time: 1m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a is close to its limit of open files or memory mappings"}
+            exp_annotations: {summary: "a is close to its limit of open files"}
       - alertname: LocusStoreStalls
         eval_time: 12m
         exp_alerts:

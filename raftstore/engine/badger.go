@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -107,7 +108,7 @@ func (b *Badger) write(batches []Batch, bytes, ops int64) error {
 		return b.log.failure()
 	}
 	if err := commits.err; err != nil {
-		return fmt.Errorf("engine: apply: %w", err)
+		return cmp.Or(b.log.failure(), fmt.Errorf("engine: apply: %w", err)) // a failure is the cause
 	}
 	return nil
 }

@@ -72,11 +72,11 @@ type BackgroundError struct {
 func (e *BackgroundError) Error() string {
 	switch {
 	case e.Message == "":
-		return "engine: " + e.Err.Error()
+		return explainNoMemory("engine: " + e.Err.Error())
 	case e.Err == syscall.ENOSPC:
 		return "engine: the disk is full: badger: " + e.Message
 	}
-	return "engine: badger: " + e.Message
+	return explainNoMemory("engine: badger: " + e.Message)
 }
 
 // Unwrap returns Err.

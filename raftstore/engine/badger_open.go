@@ -51,6 +51,9 @@ func openLocked(o BadgerOptions, lock *dirLock) (*Badger, error) {
 	if err := ensureSpaceToOpen(o); err != nil {
 		return nil, err
 	}
+	if err := checkMappingsToOpen(o.Dir); err != nil {
+		return nil, &OpenError{Dir: o.Dir, Err: err}
+	}
 	if err := checkSyncedManifest(o.Dir); err != nil {
 		return nil, openError(o.Dir, err)
 	}
@@ -126,6 +129,7 @@ func (b *Badger) open(o BadgerOptions) error {
 	b.log.onRotate = func() {
 		b.synced.written(b.logs.active, b.tables.pacer.tree.MemTableVersion())
 		b.logs.onRotate()
+		b.log.requireMappings()
 	}
 	b.compression = o.Compression
 	if !o.DeferCompression {

@@ -152,6 +152,9 @@ func (t *tableWatcher) onTable(compactor int, records, skipped uint64) {
 		p.await(size)
 	}
 	t.awaitSpace(size + spareBytes(size))
+	if !t.log.requireMappings() {
+		select {} // the compaction must not go on without this table
+	}
 	t.expect(records)
 }
 

@@ -71,10 +71,11 @@ type OpenError struct {
 }
 
 func (e *OpenError) Error() string {
-	if e.Detail == "" {
-		return fmt.Sprintf("engine: open %s: %v", e.Dir, e.Err)
+	text := fmt.Sprintf("engine: open %s: %v", e.Dir, e.Err)
+	if e.Detail != "" {
+		text += ": " + e.Detail
 	}
-	return fmt.Sprintf("engine: open %s: %v: %s", e.Dir, e.Err, e.Detail)
+	return explainNoMemory(text)
 }
 
 func (e *OpenError) Unwrap() error { return e.Err }

@@ -99,6 +99,9 @@ func limits(nodes []client.NodeInfo) (lines []string) {
 		if l.Name == share.ReservedBytes {
 			line += `; it cannot split: give a large table a partition in the app's code and run "locus deploy", or empty a long queue`
 		}
+		if l.Name == share.Mappings {
+			line += "; a node stops at this limit, so raise the sysctl on its machine, which needs no restart"
+		}
 		if l.Name == share.Backlog {
 			line = fmt.Sprintf(`the tasks of %s are overdue, and at least %d wait; if it multiplies itself, `+
 				`end that with "locus task cancel --function %[1]s"`, l.Object, l.Used)

@@ -148,6 +148,10 @@ const Backlog = "waiting tasks"
 // ReservedBytes is the Name of the limit on an app's reserved partition. It is reported from half of it.
 const ReservedBytes = "bytes of a reserved partition"
 
+// Mappings is the Name of Linux's limit on the memory mappings of a node's process. It includes the name of the setting,
+// because logs, alerts and earlier clients show nothing else.
+const Mappings = "memory mappings (vm.max_map_count)"
+
 // NearlyFull is the Fullness from which a limit is reported.
 const NearlyFull = 0.8
 

@@ -38,6 +38,8 @@ type Board struct {
 	logged  map[string]time.Time // by the name of the limit
 	full    sighting             // of the range that last refused a task or a message
 	backlog sighting             // of the procedure whose tasks were last far behind
+
+	mappings []share.Usage // as of the last count; empty if the system has no such limit
 }
 
 // sighting is a Usage that is reported for fullFor after it was seen.
@@ -73,6 +75,7 @@ func (b *Board) Watch(source func() []share.Usage) {
 func (b *Board) Limits() (all []share.Usage) {
 	b.mu.Lock()
 	sources := b.sources
+	all = append(all, b.mappings...)
 	for _, s := range []sighting{b.full, b.backlog} {
 		if time.Since(s.at) < fullFor {
 			all = append(all, s.Usage)
