@@ -1,6 +1,6 @@
 # Shortcuts for those who work on Locus. Users need none of them: go run ./cmd/locus demo, go test ./...
 
-.PHONY: help test integration soak race lint fuzz proto guests demo dist ci
+.PHONY: help test integration soak race lint fuzz proto guests demo dist image ci
 
 help: ## print this
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
@@ -42,6 +42,9 @@ demo: ## three nodes, real data, a function that runs where the data lives
 dist: ## the archives, Debian packages, npm tarball and wheel, with checksums, in dist/
 	rm -rf dist
 	deploy/packages/build dist
+
+image: ## the Docker image "locus", with the version of this checkout
+	version=$$(deploy/packages/version) && docker build -f deploy/docker/Dockerfile --build-arg VERSION="$$version" -t locus .
 
 ci: ## everything that is checked before a change goes to main
 	.ci/run

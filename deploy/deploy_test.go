@@ -35,6 +35,20 @@ func TestServiceRestartsAfterACrash(t *testing.T) {
 	require.NotContains(t, unit, "RestartPreventExitStatus")
 }
 
+// The unit can write only to the directories that it names.
+func TestAuditLogIsInTheDirectoryOfTheService(t *testing.T) {
+	require.Contains(t, read(t, "systemd/locus.service"), "\nLogsDirectory=locus\n")
+	for _, name := range []string{"packages/locus.env.example", "README.md"} {
+		require.Regexp(t, `LOCUS_FLAGS=.* --audit-log /var/log/locus/[^/]+\n`, read(t, name), name)
+	}
+}
+
+// An image that is built without arguments must not call itself a release, or have the number of an earlier one.
+func TestImageHasTheNumberOfTheNextRelease(t *testing.T) {
+	number := strings.TrimSpace(read(t, "../VERSION"))
+	require.Contains(t, read(t, "docker/Dockerfile"), "\nARG VERSION="+number+"-dev\n")
+}
+
 // A client that is installed from a checkout takes its version from these files. make dist overwrites it in a copy.
 func TestClientsHaveTheNumberOfTheNextRelease(t *testing.T) {
 	number := strings.TrimSpace(read(t, "../VERSION"))
