@@ -49,6 +49,7 @@ func TestDeployAndAppCommands(t *testing.T) {
 		do("app resume shop").is(t, "run trigger tally with this code\n")
 		require.Contains(t, do("app drop shop --dry-run").out, `would drop keyspace "shop"`)
 		require.Regexp(t, `shop +deployed`, do("app list").out)
+		require.Contains(t, do("deploy", file).err, "this is a rollback")
 		do("app drop shop").is(t, "dropped shop\n")
 		do("app list -o json").is(t, "[]\n")
 	})

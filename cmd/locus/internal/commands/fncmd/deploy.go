@@ -127,6 +127,9 @@ func deploy(
 
 	// In each case, reportPlan prints the warnings and then returns err if there is one.
 	plan, err := appclient.Deploy(ctx, db, app, m, o)
+	if plan.Rollback && len(plan.Steps) > 0 && !env.JSON() {
+		fmt.Fprintln(env.Err, "this is a rollback, because the app has had these declarations before")
+	}
 	switch {
 	case len(plan.Steps) == 0:
 		return reportPlan(env, plan, err, append(plan.Findings, app+" is up to date")...)
