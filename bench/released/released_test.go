@@ -66,7 +66,7 @@ func TestReleasedClients(t *testing.T) {
 	testflag.Program(t, "micromamba")
 	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
 		run(t, sources, "git", "init") // the script asks Git for the clients' files
-		run(t, sources, "git", "add", "package.json", "client")
+		run(t, sources, "git", "add", "--all")
 		clients, suite := filepath.Join(t.TempDir(), "clients"), filepath.Join(sources, "client/internal/conformance")
 		run(t, sources, ".ci/clients", clients)
 		tests := compile(t, "./testdata/clients", sources, suite, "*.go")
