@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 func appendTo(key string, n uint64) history.Step     { return history.Step{Key: key, Append: n} }
@@ -106,6 +108,36 @@ func TestFormat(t *testing.T) {
 	dir := save(t, run)
 	for _, name := range []string{ListsFile, RegistersFile} {
 		require.Equal(t, content(t, "testdata", name), content(t, dir, name))
+	}
+}
+
+// TestTheManualSplitsRegistersByKey runs the commands with which the manual prepares the registers for elle-cli.
+func TestTheManualSplitsRegistersByKey(t *testing.T) {
+	page := content(t, "../../../docs/operations/check.md")
+	commands := regexp.MustCompile(`(?m)^mkdir run1/keys\nawk .*`).FindString(page)
+	require.NotEmpty(t, commands)
+	run := sample()
+	for i := range run.Operations {
+		run.Operations[i].Input.Key = []string{"a/r/00000/00", "b/r/00000/01"}[i%2]
+	}
+	dir := t.TempDir()
+	require.NoError(t, os.Rename(save(t, run), filepath.Join(dir, "run1")))
+
+	testflag.Program(t, "awk")
+	c := exec.Command("sh", "-ec", commands)
+	c.Dir = dir
+	out, err := c.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+
+	files, err := os.ReadDir(filepath.Join(dir, "run1/keys"))
+	require.NoError(t, err)
+	require.Len(t, files, 2)
+	all := content(t, dir, "run1", RegistersFile)
+	for _, file := range files {
+		key := strings.ReplaceAll(strings.TrimSuffix(file.Name(), ".edn"), "-", "/")
+		want := regexp.MustCompile(`.* :key "`+key+`".*\n`).FindAllString(all, -1)
+		require.Len(t, want, len(run.Operations), "two lines for each of half of the operations")
+		require.Equal(t, strings.Join(want, ""), content(t, dir, "run1/keys", file.Name()))
 	}
 }
 

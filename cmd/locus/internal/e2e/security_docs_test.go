@@ -27,7 +27,7 @@ func TestSecurityPage(t *testing.T) {
 	require.Equal(t, 2, strings.Count(out, "\nhello"), "from the command line and by HTTP: %s", out)
 	require.Contains(t, out, "\npaid\nrefused with status 7\n")
 	require.Regexp(t, `user +rescue\n(.*\n)+grant +admin on the cluster\n`, out)
-	require.Contains(t, out, `"object":"create user \"shop\"","outcome":"succeeded"`)
+	require.Contains(t, out, `"object":"create user \"web\"","outcome":"succeeded"`)
 }
 
 // runPage runs the shell blocks of a page in docs/operations and then some more commands, and returns their output.
