@@ -18,9 +18,6 @@ import (
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
-	"github.com/locuskv/locus/queue"
-	"github.com/locuskv/locus/table"
-	"github.com/locuskv/locus/table/tabledb"
 )
 
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
@@ -33,7 +30,7 @@ func TestClientGuideShowsTestedCode(t *testing.T) {
 	square, err := os.ReadFile("../examples/square/main.go")
 	require.NoError(t, err)
 	source = append(source, strings.ReplaceAll(string(square), "\n\t", "\n")...)
-	for _, page := range []string{"go-client.md", "transactions.md", "tables.md", "locks.md", "queues.md"} {
+	for _, page := range []string{"go-client.md", "transactions.md", "locks.md"} {
 		guide, err := os.ReadFile("../docs/guide/" + page)
 		require.NoError(t, err)
 		blocks := goBlock.FindAllStringSubmatch(string(guide), -1)
@@ -54,8 +51,8 @@ func TestClientGuide(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, db.Close()) })
 		grouped := client.KeyspaceOptions{Group: client.GroupRule{Delimiter: '/', Depth: 1}}
-		require.NoError(t, db.CreateKeyspace(ctx, "shop", grouped))
-		ks, shop := db.Keyspace("default"), db.Keyspace("shop")
+		require.NoError(t, db.CreateKeyspace(ctx, "customers", grouped))
+		ks, customers := db.Keyspace("default"), db.Keyspace("customers")
 
 		require.NoError(t, logIn(ctx, ks, "token", "ann"))
 		for token, want := range map[string]string{"token": "ann", "unknown": "anonymous"} {
@@ -64,16 +61,16 @@ func TestClientGuide(t *testing.T) {
 			require.Equal(t, want, user)
 		}
 
-		require.NoError(t, load(ctx, shop, map[string][]byte{"ann/cart": []byte("mug"), "ann/order/000001": []byte("tea")}))
-		require.NoError(t, checkOut(ctx, shop, "ann", 2, []byte("mug")))
-		require.ErrorAs(t, checkOut(ctx, shop, "ann", 2, []byte("again")), new(*client.ConditionError))
-		_, err = shop.Get(ctx, []byte("ann/cart"))
+		require.NoError(t, load(ctx, customers, map[string][]byte{"ann/cart": []byte("mug"), "ann/order/000001": []byte("tea")}))
+		require.NoError(t, checkOut(ctx, customers, "ann", 2, []byte("mug")))
+		require.ErrorAs(t, checkOut(ctx, customers, "ann", 2, []byte("again")), new(*client.ConditionError))
+		_, err = customers.Get(ctx, []byte("ann/cart"))
 		require.ErrorIs(t, err, client.ErrNotFound)
-		orders, err := latestOrders(ctx, shop, "ann")
+		orders, err := latestOrders(ctx, customers, "ann")
 		require.NoError(t, err)
 		require.Equal(t, []string{"mug", "tea"}, orders)
 
-		from, to := shop.Key([]byte("ann/order/000001")), ks.Key([]byte("archived"))
+		from, to := customers.Key([]byte("ann/order/000001")), ks.Key([]byte("archived"))
 		require.NoError(t, move(ctx, db, from, to))
 		require.ErrorIs(t, move(ctx, db, from, to), client.ErrNotFound)
 		archived, err := ks.Get(ctx, []byte("archived"))
@@ -88,32 +85,15 @@ func TestClientGuide(t *testing.T) {
 	})
 }
 
-// TestLibraryGuides runs the code of the guides to tables, locks and queues.
-func TestLibraryGuides(t *testing.T) {
+// TestLocksGuide runs the code of the guide to locks.
+func TestLocksGuide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, db := simnet.Context(t), locustest.New(t).DB
 
-		require.NoError(t, tabledb.Create(ctx, db, seats))
-		require.NoError(t, sell(ctx, db, Seat{"acme", "A1", new("ann")}))
-		require.ErrorAs(t, sell(ctx, db, Seat{"acme", "A1", new("bob")}), new(*table.DuplicateError))
-
 		require.NoError(t, publish(ctx, db, []byte("sold out")))
-
-		require.NoError(t, queue.CreateKeyspace(ctx, db, "shop"))
-		mail, err := queue.Open(ctx, db, "shop", "mail", queue.Options{})
+		report, err := db.Keyspace("default").Get(ctx, []byte("report"))
 		require.NoError(t, err)
-		defer mail.Close()
-		_, err = mail.Enqueue(ctx, []byte("ann@example.com"))
-		require.NoError(t, err)
-		working, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		require.ErrorIs(t, countMail(working, db), context.DeadlineExceeded)
-
-		for key, want := range map[string]string{"report": "sold out", "ann@example.com": "1"} {
-			item, err := db.Keyspace("default").Get(ctx, []byte(key))
-			require.NoError(t, err)
-			require.Equal(t, want, string(item.Value))
-		}
+		require.Equal(t, "sold out", string(report.Value))
 	})
 }
 
@@ -126,31 +106,31 @@ func connect(ctx context.Context, addrs []string) (*client.DB, error) {
 	})
 }
 
-func logIn(ctx context.Context, sessions *client.Keyspace, token, user string) error {
-	_, err := sessions.Put(ctx, []byte(token), []byte(user), client.TTL(30*time.Minute))
+func logIn(ctx context.Context, logins *client.Keyspace, token, user string) error {
+	_, err := logins.Put(ctx, []byte(token), []byte(user), client.TTL(30*time.Minute))
 	return err
 }
 
-func currentUser(ctx context.Context, sessions *client.Keyspace, token string) (string, error) {
-	item, err := sessions.Get(ctx, []byte(token))
+func currentUser(ctx context.Context, logins *client.Keyspace, token string) (string, error) {
+	item, err := logins.Get(ctx, []byte(token))
 	if errors.Is(err, client.ErrNotFound) { // never written, deleted or expired
 		return "anonymous", nil
 	}
 	return string(item.Value), err
 }
 
-func claim(ctx context.Context, seats *client.Keyspace, seat, user string) (owner string, err error) {
-	_, err = seats.Put(ctx, []byte(seat), []byte(user), client.IfAbsent())
+func claim(ctx context.Context, usernames *client.Keyspace, name, user string) (owner string, err error) {
+	_, err = usernames.Put(ctx, []byte(name), []byte(user), client.IfAbsent())
 	if taken, ok := errors.AsType[*client.ConditionError](err); ok {
 		return string(taken.Current.Value), nil
 	}
 	return user, err
 }
 
-func latestOrders(ctx context.Context, shop *client.Keyspace, user string) ([]string, error) {
+func latestOrders(ctx context.Context, customers *client.Keyspace, user string) ([]string, error) {
 	var orders []string
-	span := shop.Prefix([]byte(user + "/order/"))
-	for item, err := range shop.Scan(ctx, span, client.Reverse(), client.Limit(10)) {
+	span := customers.Prefix([]byte(user + "/order/"))
+	for item, err := range customers.Scan(ctx, span, client.Reverse(), client.Limit(10)) {
 		if err != nil {
 			return nil, err
 		}
@@ -159,11 +139,11 @@ func latestOrders(ctx context.Context, shop *client.Keyspace, user string) ([]st
 	return orders, nil
 }
 
-func checkOut(ctx context.Context, shop *client.Keyspace, user string, number int, order []byte) error {
+func checkOut(ctx context.Context, customers *client.Keyspace, user string, number int, order []byte) error {
 	var b client.Batch
 	b.Put(fmt.Appendf(nil, "%s/order/%06d", user, number), order, client.IfAbsent())
 	b.Delete([]byte(user + "/cart"))
-	_, err := shop.Apply(ctx, shop.Group([]byte(user+"/")), &b)
+	_, err := customers.Apply(ctx, customers.Group([]byte(user+"/")), &b)
 	return err
 }
 
@@ -199,30 +179,16 @@ func countVisit(ctx context.Context, ks *client.Keyspace, url string) (int64, er
 func TestClaimSurvivesACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(3))
-		seats := c.Keyspace(t)
-		_, err := claim(t.Context(), seats, "12A", "ann")
+		usernames := c.Keyspace(t)
+		_, err := claim(t.Context(), usernames, "ace", "ann")
 		require.NoError(t, err)
 
 		c.Nodes[0].Crash()
 		time.Sleep(time.Minute)
-		owner, err := claim(t.Context(), seats, "12A", "bob")
+		owner, err := claim(t.Context(), usernames, "ace", "bob")
 		require.NoError(t, err)
 		require.Equal(t, "ann", owner)
 	})
-}
-
-type Seat struct {
-	Tenant string  `json:"tenant"`
-	Seat   string  `json:"seat"`
-	Buyer  *string `json:"buyer"`
-}
-
-var seats = table.MustDefine[Seat]("box:seats", []string{"tenant", "seat"},
-	table.Index{Name: "by-buyer", Fields: []string{"tenant", "buyer"}, Sparse: true})
-
-func sell(ctx context.Context, db *client.DB, s Seat) error {
-	_, err := db.Transact(ctx, func(tx *client.Tx) error { return seats.Insert(tx.Portable(), s) })
-	return err // a *table.DuplicateError if the seat exists
 }
 
 func publish(ctx context.Context, db *client.DB, report []byte) error {
@@ -239,19 +205,4 @@ func publish(ctx context.Context, db *client.DB, report []byte) error {
 		return lease.Require(tx.Portable()) // commits only while the lock is held
 	})
 	return err
-}
-
-func countMail(ctx context.Context, db *client.DB) error {
-	q, err := queue.Open(ctx, db, "shop", "mail", queue.Options{})
-	if err != nil {
-		return err
-	}
-	defer q.Close()
-	return q.Work(ctx, func(ctx context.Context, job *queue.Job) error {
-		_, err := db.Transact(ctx, func(tx *client.Tx) error {
-			tx.Add(db.Keyspace("default").Key(job.Payload), 1)
-			return job.AckTx(tx.Portable())
-		})
-		return err
-	})
 }

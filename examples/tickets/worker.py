@@ -18,4 +18,4 @@ def send(job: Job) -> None:
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # finish the current mail, as after Ctrl-C
     with contextlib.suppress(KeyboardInterrupt), Locus() as db:  # reads LOCUS_URL and LOCUS_TOKEN
-        db.queue("mail", keyspace="tickets").work(send)
+        db.queue("mail", keyspace="theatres").work(send)

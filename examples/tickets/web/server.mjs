@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import { FunctionError, Locus } from "@locuskv/client";
 
 const [tenant = "acme", event = "hamlet", port = "8080"] = process.argv.slice(2);
-const tickets = new Locus().app("tickets"); // reads LOCUS_URL and LOCUS_TOKEN
+const theatres = new Locus().app("theatres"); // reads LOCUS_URL and LOCUS_TOKEN
 const page = readFileSync(new URL("index.html", import.meta.url));
 
 const routes = {
@@ -15,13 +15,13 @@ const routes = {
   "GET /seats": async (response) => {
     const gone = new AbortController();
     response.on("close", () => gone.abort()).writeHead(200, { "Content-Type": "text/event-stream" });
-    for await (const map of tickets.seatMap.subscribe({ tenant, event }, { signal: gone.signal })) {
+    for await (const map of theatres.seatMap.subscribe({ tenant, event }, { signal: gone.signal })) {
       await new Promise((sent) => response.write(`data: ${JSON.stringify(map)}\n\n`, sent));
     }
   },
 
   // Unlike a POST, a PUT cannot come from another site's page.
-  "PUT /seats": (_, query) => tickets.reserve({ tenant, event, seat: query.get("seat") ?? "", buyer: query.get("buyer")?.slice(0, 40) }),
+  "PUT /seats": (_, query) => theatres.reserve({ tenant, event, seat: query.get("seat") ?? "", buyer: query.get("buyer")?.slice(0, 40) }),
 };
 
 const server = createServer(async (request, response) => {

@@ -58,16 +58,16 @@ func serveTickets(t *testing.T) string {
 	env := append(os.Environ(), "LOCUS_ADDR="+c.Addrs()[0], "LOCUS_URL=http://"+c.Nodes[0].HTTPAddr())
 	setup := exec.Command("sh", "-ec", `
 		cp -r "$1/client/typescript" client
-		"$0" fn new --app --lang ts tickets && cd tickets
+		"$0" fn new --app --lang ts theatres && cd theatres
 		cp -r "$1"/examples/tickets/functions/* "$1/examples/tickets/web" .
 		npm install --no-audit --omit dev ../client
 		"$0" deploy
-		"$0" table import tickets:seats "$1/examples/tickets/seats.csv"`, clustertest.Binary(t), root)
+		"$0" table import theatres:seats "$1/examples/tickets/seats.csv"`, clustertest.Binary(t), root)
 	setup.Dir, setup.Env = dir, env
 	out, err := setup.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 
-	server := exec.CommandContext(t.Context(), testflag.Program(t, "node"), dir+"/tickets/web/server.mjs", "acme", "hamlet", "0")
+	server := exec.CommandContext(t.Context(), testflag.Program(t, "node"), dir+"/theatres/web/server.mjs", "acme", "hamlet", "0")
 	server.Env, server.Stderr = env, t.Output()
 	printed, err := server.StdoutPipe()
 	require.NoError(t, err)

@@ -43,11 +43,16 @@ func TestOverviewLeadsToEveryCommand(t *testing.T) {
 func TestHelpNamesCommandsThatExist(t *testing.T) {
 	text := locus(t, nil, "--help").out + locus(t, nil, "help", "standalone").out
 	lines := regexp.MustCompile(`(?m)^  locus (.+?)(?:  |$)|"locus ([^"]+)"`).FindAllStringSubmatch(text, -1)
-	require.Greater(t, len(lines), 20)
+	require.Greater(t, len(lines), 12)
 	root := documentedRoot()
 	for _, m := range lines {
 		require.Empty(t, unknownIn(root, strings.Fields(m[1]+m[2])), m[0])
 	}
+}
+
+func TestStandaloneTopicNamesItsPage(t *testing.T) {
+	page := regexp.MustCompile(`docs/\S+\.md`).FindString(locus(t, nil, "help", "standalone").out)
+	require.FileExists(t, "../../../../"+page)
 }
 
 func TestFunctionHelpIsInTheOrderOfUse(t *testing.T) {

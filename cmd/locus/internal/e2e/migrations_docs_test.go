@@ -20,7 +20,7 @@ func TestMigrationsGuide(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../../docs/guide/migrations.md")
 	require.NoError(t, err)
-	dir := t.TempDir() + "/blog"
+	dir := t.TempDir() + "/wiki"
 	require.NoError(t, os.Rename(newProject(t, "ts"), dir))
 	env := append(append(os.Environ(), newTour(t).env...), "LOCUS_ADDR="+locustest.New(t).Addrs()[0])
 

@@ -5,6 +5,7 @@ package e2e
 import (
 	"go/format"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -13,18 +14,42 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/locustest"
 )
+
+// TestProgramOfTheREADME runs the README's Go program in a module that is set up as docs/guide/clients.md says.
+func TestProgramOfTheREADME(t *testing.T) {
+	t.Parallel()
+	program := codeBlocks(readPage(t, "README.md"), "go")[0]
+	formatted, err := format.Source([]byte(program))
+	require.NoError(t, err)
+	require.Equal(t, string(formatted), program)
+
+	cluster := locustest.New(t, locustest.Functions(functions.All()...))
+	dir := t.TempDir()
+	save(t, dir, "main.go", strings.Replace(program, "127.0.0.1:7400", cluster.Addrs()[0], 1))
+	root, err := filepath.Abs("../../../..")
+	require.NoError(t, err)
+	setup := shellBlocks(sectionOf(t, readPage(t, "docs/guide/clients.md"), "Go"))
+	c := exec.Command("sh", "-ec", strings.Replace(setup, "../locus", `"$0"`, 1)+"go mod tidy\ngo run .", root)
+	c.Dir, c.Stderr = dir, t.Output()
+	out, err := c.Output()
+	require.NoError(t, err)
+	require.Equal(t, "1\n", string(out))
+
+	left := locus(t, map[string]string{"LOCUS_ADDR": cluster.Addrs()[0]}, "scan")
+	require.Equal(t, "editions\t1\npublished\tHello, world\n", left.out, left.err)
+}
 
 // TestRangeFunctionOfTheREADME follows the README's text: it makes the project that the text names, adds the Go
 // lines to its init function, and runs the text's commands and call. If the project had the name of the function, the
 // function of its template would have that name too.
 func TestRangeFunctionOfTheREADME(t *testing.T) {
-	readme, err := os.ReadFile("../../../../README.md")
-	require.NoError(t, err)
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(readme), -1)
-	require.Len(t, blocks, 2)
-	function, call := blocks[0][1], blocks[1][1]
+	readme := readPage(t, "README.md")
+	blocks := codeBlocks(readme, "go")
+	require.Len(t, blocks, 3)
+	function, call := blocks[1], blocks[2]
 	formatted, err := format.Source([]byte(function))
 	require.NoError(t, err)
 	require.Equal(t, string(formatted), function)
@@ -45,7 +70,7 @@ func TestRangeFunctionOfTheREADME(t *testing.T) {
 	run("LAS/1\t{\"delay\":40}\nLAS/2\t{\"delay\":-3}\nLAS/3\t{\"delay\":95}\nORD/1\t{\"delay\":300}\n",
 		"put", "-", "-k", "flights")
 
-	_, text, _ := strings.Cut(string(readme), function)
+	_, text, _ := strings.Cut(readme, function)
 	commands := regexp.MustCompile("`locus (fn [^`]*)`").FindAllStringSubmatch(text, -1)
 	require.Len(t, commands, 3)
 	t.Chdir(t.TempDir())

@@ -18,24 +18,69 @@ import (
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
-// TestTutorial runs docs/tutorial.md from its first step on. The test's binary and the client's source take the place of
-// the installation.
+// TestTutorial runs docs/tutorial.md in a clone that has only the TypeScript client. The test's binary takes the place of
+// the one that "go install" builds.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../../docs/tutorial.md")
-	require.NoError(t, err)
-	_, steps, _ := strings.Cut(string(page), "\n## 1. ")
-	project, rest, found := strings.Cut(steps, "\n## 2. ")
+	page := readPage(t, "docs/tutorial.md")
+	project, rest, found := strings.Cut(page, "\n## 2. ")
+	require.True(t, found)
+	_, project, found = strings.Cut(shellBlocks(project), "go install ./cmd/locus && export PATH=$PATH:$(go env GOPATH)/bin\n")
 	require.True(t, found)
 	dir := t.TempDir()
-	createProject(t, dir, shellBlocks(project))
-	playService(t, filepath.Join(dir, "tickets"), rest)
+	createProject(t, cloneWithClient(t, dir), project)
 
-	readme, err := os.ReadFile("../../../../README.md")
+	// The tutorial's tests make all calls of the project's.
+	tests, err := os.ReadFile(filepath.Join(dir, "tickets", "tests.txt"))
 	require.NoError(t, err)
-	shown := regexp.MustCompile("(?s)```ts\n(.*?)```").FindSubmatch(readme)
-	require.NotNil(t, shown)
-	require.Contains(t, rest, string(shown[1]), "the README's procedure is the one that has just run")
+	calls := regexp.MustCompile(`(?m)^\$ (\w|\.jobs).*\n`).FindAllString(string(tests), -1)
+	require.NotEmpty(t, calls)
+	for _, call := range calls {
+		require.Contains(t, rest, call)
+	}
+
+	playService(t, filepath.Join(dir, "tickets"), rest+"```sh\nnpm run check\n```\n") // also of the client's programs
+	require.Contains(t, rest, ticketsApp(t), "the README's procedure is the one that has just run")
+}
+
+// readPage returns a page by its path in the repository.
+func readPage(t *testing.T, name string) string {
+	page, err := os.ReadFile("../../../../" + name)
+	require.NoError(t, err)
+	return string(page)
+}
+
+// codeBlocks returns the blocks of a page that are in one language.
+func codeBlocks(page, language string) (blocks []string) {
+	for _, m := range fencedBlock.FindAllStringSubmatch(page, -1) {
+		if m[1] == language {
+			blocks = append(blocks, m[2])
+		}
+	}
+	return blocks
+}
+
+// ticketsApp returns the source of the README's app.
+func ticketsApp(t *testing.T) string {
+	blocks := codeBlocks(readPage(t, "README.md"), "ts")
+	require.NotEmpty(t, blocks)
+	return blocks[0]
+}
+
+// cloneWithClient copies the TypeScript client's sources into the directory locus in dir, and returns that directory.
+// npm builds the client where it finds it, which must not be the checkout.
+func cloneWithClient(t *testing.T, dir string) string {
+	clone := filepath.Join(dir, "locus")
+	source, target := "../../../../client/typescript", filepath.Join(clone, "client/typescript")
+	require.NoError(t, os.CopyFS(target+"/src", os.DirFS(source+"/src")))
+	settings, err := filepath.Glob(source + "/*.json")
+	require.NoError(t, err)
+	for _, file := range settings {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		save(t, target, filepath.Base(file), string(text))
+	}
+	return clone
 }
 
 // TestTicketsExample runs the README of examples/tickets.
@@ -43,13 +88,11 @@ func TestTicketsExample(t *testing.T) {
 	t.Parallel()
 	testflag.Program(t, "curl")
 	testflag.Program(t, "jq")
-	page, err := os.ReadFile("../../../../examples/tickets/README.md")
-	require.NoError(t, err)
-	project, rest, found := strings.Cut(string(page), "## Start a node")
+	project, rest, found := strings.Cut(readPage(t, "examples/tickets/README.md"), "## Start a node")
 	require.True(t, found)
 	dir := t.TempDir()
 	createProject(t, "../../../..", strings.Replace(shellBlocks(project), "/tmp", dir, 1)+"npx --no-install tsc --noEmit")
-	playService(t, filepath.Join(dir, "tickets"), rest)
+	playService(t, filepath.Join(dir, "theatres"), fmt.Sprintf("```sh\nPATH=%q:$PATH\n```\n", pythonWithClient(t))+rest)
 }
 
 // createProject runs the commands that need the npm registry, and so cannot run in the nodes' network.
@@ -63,14 +106,21 @@ func createProject(t *testing.T, dir, script string) {
 
 var fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```\n")
 
-// playService follows the blocks of a page in one shell. The commands of an sh block must succeed, and those of a console
-// block must print what the page shows. Any other block is a file, whose name is the comment in its first line.
+// playService follows a page that starts its own nodes, in one shell.
 func playService(t *testing.T, dir, page string) {
+	script, want := scriptOfPage(t, strings.ReplaceAll(page, "locus start ", "locus start --min-free-bytes 1 "))
 	// Without the function locus of runScript, $! is the node itself, so the page's kill reaches it.
-	script, want := fmt.Sprintf("unset -f locus\nPATH=%q:$PATH\n", pythonWithClient(t)), ""
-	page = strings.ReplaceAll(page, "locus start ", "locus start --min-free-bytes 1 ")
+	got := runScript(t, testflag.Program(t, "bash"), dir, "unset -f locus\n"+script)
+	require.Equal(t, want, withoutProgress(got))
+}
+
+// scriptOfPage returns a script that follows the blocks of a page, and what the script must print. The commands of an sh
+// block must succeed, and those of a console block must print what the page shows. Go blocks are left out. Any other block
+// is a file, whose name is the comment in its first line.
+func scriptOfPage(t *testing.T, page string) (script, want string) {
 	for _, m := range fencedBlock.FindAllStringSubmatch(page, -1) {
 		switch language, text := m[1], m[2]; language {
+		case "go":
 		case "sh":
 			script += "{\n" + text + "} >&2\n"
 		case "console":
@@ -84,7 +134,7 @@ func playService(t *testing.T, dir, page string) {
 		}
 	}
 	require.NotEmpty(t, want)
-	require.Equal(t, want, withoutProgress(runScript(t, testflag.Program(t, "bash"), dir, script)))
+	return script, want
 }
 
 // pythonWithClient returns a directory with a program python3 that can import locuskv.

@@ -15,24 +15,12 @@ import (
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
-func TestAppsGuide(t *testing.T) {
-	followGuide(t, "apps.md", "npm install zod\n```", "shop", "npm install --prefer-offline --no-audit zod")
-}
-
 // TestTypeScriptGuide also checks the types of the functions that test the SDK.
 func TestTypeScriptGuide(t *testing.T) {
-	followGuide(t, "typescript.md", "npm install\n```", "shop", "")
+	followGuide(t, "typescript.md", "npm install\n```", "traffic", "")
 }
 
-func TestViewsGuide(t *testing.T) {
-	followGuide(t, "views.md", "named `blog`:", "blog", "npm run check")
-}
-
-func TestTablesGuide(t *testing.T) {
-	followGuide(t, "tables.md", "named `crm`:", "crm", "npm run check")
-}
-
-// followGuide puts a guide's functions and tests into a new project. It runs the commands in prepare and those that follow
+// followGuide puts a guide's functions into a new project. It runs the commands in prepare and those that follow
 // a text in the guide, and compares their answers with those of a node.
 func followGuide(t *testing.T, guide, after, project, prepare string) {
 	t.Parallel()
@@ -41,19 +29,13 @@ func followGuide(t *testing.T, guide, after, project, prepare string) {
 	require.NoError(t, err)
 	calls, want, err := doctest.Script(name)
 	require.NoError(t, err)
-	var source, tests strings.Builder
+	var source strings.Builder
 	for _, block := range regexp.MustCompile("(?s)```ts\n(.*?)```").FindAllSubmatch(page, -1) {
 		source.Write(block[1])
 	}
-	_, section, hasTests := strings.Cut(string(page), "## Testing")
-	for _, line := range regexp.MustCompile(`(?m)^    (.*\n)`).FindAllStringSubmatch(section, -1) {
-		tests.WriteString(line[1])
-	}
-	require.Equal(t, hasTests, tests.Len() > 0)
 	dir, address := t.TempDir()+"/"+project, locustest.New(t).Addrs()[0]
 	require.NoError(t, os.Rename(newProject(t, "ts"), dir))
 	save(t, dir, "main.ts", source.String())
-	save(t, dir, "tests.txt", tests.String())
 	require.NoError(t, os.CopyFS(dir+"/sdk", os.DirFS("../build/jsbuild/testdata")))
 	require.NoError(t, os.RemoveAll(dir+"/sdk/clienttypes")) // it imports the client by its path in the repository
 	_, examples, found := strings.Cut(string(page), after)
