@@ -43,3 +43,17 @@ func TestDefineErrors(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+// TestDefineFollowsTheOptionEmbed: encoding/json writes the fields of such a struct without the struct's name.
+func TestDefineFollowsTheOptionEmbed(t *testing.T) {
+	type address struct {
+		City string `json:"city"`
+	}
+	type record struct {
+		Address address `json:",embed"`
+	}
+	_, err := table.Define[record]("t", []string{"Address.city"})
+	require.ErrorContains(t, err, `the JSON name "Address.city"`)
+	_, err = table.Define[record]("t", []string{"city"})
+	require.NoError(t, err)
+}

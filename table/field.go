@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/text/exactjson"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -106,7 +107,7 @@ func findMember(t reflect.Type, name string) []int {
 				if inner.Kind() == reflect.Pointer {
 					inner = inner.Elem()
 				}
-				if f.Anonymous && tagged == "" && inner.Kind() == reflect.Struct {
+				if exactjson.Promoted(f) {
 					next = append(next, embedded{inner, path})
 				} else if tag != "-" && f.IsExported() && cmp.Or(tagged, f.Name) == name {
 					found = append(found, path)

@@ -1,7 +1,6 @@
 package tableclient
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +8,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/text/exactjson"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -45,7 +45,7 @@ func ListAtHome(ctx context.Context, db *client.DB, at client.Timestamp, t *tabl
 		return nil
 	}
 	op, err := txops.EncodeList(t.Name(), q)
-	if err != nil || bytes.Contains(op, []byte(`\ufffd`)) { // JSON has replaced bytes that are not UTF-8
+	if err != nil || exactjson.MayHaveLostBytes(op) {
 		return nil
 	}
 

@@ -6,7 +6,7 @@
 // decodes those that it would change into a json.Number.
 //
 // What it guarantees: a value that has no such text or integer is encoded and decoded as encoding/json does it. The check of
-// such a value is one search in the encoded bytes, and allocates nothing.
+// such a value is two searches in the encoded bytes, and allocates nothing.
 //
 // What it never does: it looks neither into what a type's own MarshalJSON wrote, nor for half surrogates (\ud800).
 //
@@ -41,14 +41,16 @@ func (e *TextError) Error() string {
 		"Keep such bytes in a []byte or, if they are the key of a map, write them in hex (hex.EncodeToString)", e.Text)
 }
 
-// replaced is what encoding/json writes for bytes that are not UTF-8. It writes a valid U+FFFD without an escape, so
-// the escape is rare otherwise: a json.RawMessage may have it, or a text with these six characters.
-var replaced = []byte(`\ufffd`)
+// MayHaveLostBytes reports whether the result of json.Marshal has a U+FFFD, which replaces bytes that are not UTF-8.
+// encoding/json writes the character itself, or its escape in a program that is built with GOEXPERIMENT=nojsonv2.
+func MayHaveLostBytes(encoded []byte) bool {
+	return bytes.Contains(encoded, []byte("\ufffd")) || bytes.Contains(encoded, []byte(`\ufffd`))
+}
 
 // Marshal is json.Marshal, but returns a *TextError for a value with a text that is not UTF-8.
 func Marshal(v any) ([]byte, error) {
 	b, err := json.Marshal(v)
-	if err == nil && bytes.Contains(b, replaced) {
+	if err == nil && MayHaveLostBytes(b) {
 		if text, found := find(reflect.ValueOf(v), func(s string) bool { return !utf8.ValidString(s) }); found {
 			return nil, &TextError{Text: clip(text)}
 		}
@@ -141,6 +143,17 @@ func Written(f reflect.StructField) bool {
 		inner = inner.Elem()
 	}
 	return (f.IsExported() || f.Anonymous && inner.Kind() == reflect.Struct) && f.Tag.Get("json") != "-"
+}
+
+// Promoted reports whether json.Marshal writes the fields of a struct in f as those of the enclosing struct.
+func Promoted(f reflect.StructField) bool {
+	inner := f.Type
+	if inner.Kind() == reflect.Pointer {
+		inner = inner.Elem()
+	}
+	name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+	embedded := f.Anonymous || f.IsExported() && options == "embed"
+	return embedded && name == "" && inner.Kind() == reflect.Struct
 }
 
 // methodsOf returns v with the methods that encoding/json calls: those of its pointer too, if it has an address.

@@ -62,13 +62,13 @@ func TestColumnsOfEmbeddedStructs(t *testing.T) {
 	}
 	type row struct {
 		Base
-		*Extra
+		More  *Extra `json:",embed"`
 		Outer bool
 	}
 	columns := Columns(reflect.TypeFor[row](), nil)
 	assert.Equal(t, []string{"ID:integer", "Tagged:integer", "Note:string?", "Outer:bool"}, columns)
 
-	text, err := json.Marshal(row{Extra: new(Extra)})
+	text, err := json.Marshal(row{More: new(Extra)})
 	require.NoError(t, err)
 	var members map[string]any
 	require.NoError(t, json.Unmarshal(text, &members))

@@ -99,17 +99,12 @@ func fieldsOf(t reflect.Type) []field {
 	fields := make([]field, t.NumField())
 	for i := range fields {
 		f := t.Field(i)
-		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-		inner := f.Type
-		if inner.Kind() == reflect.Pointer {
-			inner = inner.Elem()
-		}
-		embedded := f.Anonymous && inner.Kind() == reflect.Struct
+		_, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		fields[i] = field{
 			StructField: f, embedded: f.Anonymous, written: exactjson.Written(f),
 			optional: strings.Contains(options, "omitempty") || strings.Contains(options, "omitzero"),
 		}
-		fields[i].Anonymous = embedded && name == "" // its fields count as those of t
+		fields[i].Anonymous = exactjson.Promoted(f)
 	}
 	return fields
 }
