@@ -34,9 +34,9 @@ export class Decimal {
     return this.valueOf().toLocaleString(locales, options);
   }
 
-  /** JSON.stringify keeps the digits from Node.js 21 on, and stringifyJSON always does. */
+  /** Lets JSON.stringify keep all the digits. */
   toJSON(): unknown {
-    return (JSON as { rawJSON?(text: string): unknown }).rawJSON?.(this.$decimal) ?? this.valueOf();
+    return JSON.rawJSON(this.$decimal);
   }
 }
 

@@ -20,7 +20,7 @@ export class HTTPAttempt extends Attempt {
   constructor(node: Endpoint, request: Request, private readonly retry: Retry, headers: Record<string, string>) {
     super(node, request);
     const path = node.basePath + request.path;
-    const { protocol, hostname, port, agent } = node.target; // In Node.js 20, a spread here slows down node:http.
+    const { protocol, hostname, port, agent } = node.target; // A spread here can slow down node:http.
     const outgoing = node.send({ protocol, hostname, port, agent, method: request.method, path, headers });
     this.#outgoing = outgoing;
     this.#response = new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject));

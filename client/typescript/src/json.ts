@@ -1,25 +1,18 @@
-import { randomUUID } from "node:crypto";
 import { Decimal, isDecimal } from "./decimal.js";
 
-// Node.js 20 gives a reviver or a replacer no access to the text of a number. Exact numbers therefore pass through
-// JSON as strings with a random prefix, which never leaves this module.
-const mark = randomUUID();
-const marked = new RegExp(`"${mark}([^"]+)"`, "g");
-const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** A double holds any 15 digits with an exponent of two digits. This finds the other numbers, and some text in strings. */
 const longNumber = /(?<![\w."+-])-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})[\d.eE+-]*/g;
 const integer = /^-?\d+$/;
 
 /** Like JSON.parse, but an integer beyond 2^53 becomes a bigint, and another number that would be rounded a Decimal. */
 export function parseJSON<T = unknown>(text: string): T {
-  const plain = JSON.parse(text) as T; // This also reports syntax errors against the original text.
-  if (!text.match(longNumber)?.some(isRounded)) return plain;
-  const quoted = text.replace(stringOrNumber, (token) => (token[0] !== '"' && isRounded(token) ? `"${mark}${token}"` : token));
-  return JSON.parse(quoted, (_, value: unknown) => {
-    if (typeof value !== "string" || !value.startsWith(mark)) return value;
-    const token = value.slice(mark.length);
-    return integer.test(token) ? BigInt(token) : Decimal.from(token);
-  }) as T;
+  if (text.match(longNumber)?.some(isRounded)) return JSON.parse(text, reviver) as T;
+  return JSON.parse(text) as T; // This is faster without a reviver.
+}
+
+function reviver(_name: string, value: unknown, { source }: { source?: string }): unknown {
+  if (typeof value !== "number" || source === undefined || !isRounded(source)) return value;
+  return integer.test(source) ? BigInt(source) : Decimal.from(source);
 }
 
 /** Returns whether a JSON number may have another value after it has been a `number`. */
@@ -37,19 +30,19 @@ function significantDigits(token: string): string {
 export function stringifyJSON(value: unknown): string {
   const text = JSON.stringify(value, replacer) as string | undefined;
   if (text === undefined) throw new TypeError(`a value of type ${typeof value} cannot be written as JSON`);
-  return text.replace(marked, "$1");
+  return text;
 }
 
 function replacer(this: Record<string, unknown>, name: string, value: unknown): unknown {
   const original = this[name]; // The argument has already been through toJSON.
   if (original instanceof Uint8Array) return Buffer.from(original).toString("base64");
-  if (typeof original === "bigint") return `${mark}${original}`;
-  if (isDecimal(original)) return `${mark}${Decimal.from(original.$decimal)}`;
+  if (typeof original === "bigint") return JSON.rawJSON(String(original));
+  if (isDecimal(original)) return Decimal.from(original.$decimal).toJSON();
   if (original instanceof Date && value === null) throw new RangeError("an invalid Date cannot be written as JSON");
   if (value instanceof Map) return Object.fromEntries(value);
   if (value instanceof Set) return [...value];
   if (typeof value !== "number") return value;
   if (!Number.isFinite(value)) throw new RangeError(`${value} cannot be written as JSON`);
   // With an exponent, a number that may have been rounded is not taken for an exact integer.
-  return Math.abs(value) > Number.MAX_SAFE_INTEGER ? mark + value.toExponential() : value;
+  return Math.abs(value) > Number.MAX_SAFE_INTEGER ? JSON.rawJSON(value.toExponential()) : value;
 }

@@ -48,7 +48,7 @@ test("JSON changes no number", () => {
 
 test("a number that would be rounded keeps its digits in copies, and computes as a number", () => {
   for (const digits of ["1.123456789012345678", "-90071992547409.93", "9007199254740993.0", "1e400", "1E-400"]) {
-    const text = `{"n":${digits},"text":"a ${digits}"}`;
+    const text = `{"city":"東京","n":${digits},"text":"a ${digits}"}`;
     const row = parseJSON<{ n: number }>(text);
     for (const copy of [row, { ...row }, structuredClone(row)]) assert.equal(stringifyJSON(copy), text);
     assert.equal(String(parseJSON(digits)), digits);

@@ -1,4 +1,4 @@
-// Checks TLS and aborts in Bun or Deno, whose node:http differs from that of Node.js. Usage: node runtimes.js COMMAND...
+// Checks TLS, aborts and exact numbers in Bun or Deno, which differ from Node.js there. Usage: node runtimes.js COMMAND...
 // The current directory must have a self-signed cert.pem for 127.0.0.1, and its key.pem.
 
 import assert from "node:assert/strict";
@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import https from "node:https";
 import type { AddressInfo } from "node:net";
-import { Locus } from "@locuskv/client";
+import { Locus, parseJSON, stringifyJSON } from "@locuskv/client";
 
 const cert = readFileSync("cert.pem");
 const tls = { ca: cert, cert, key: readFileSync("key.pem") };
@@ -26,6 +26,9 @@ async function serve(command: string, args: string[]): Promise<void> {
 }
 
 async function check(): Promise<void> {
+  const exact = '{"a":"日本","n":9007199254740993,"b":"é😀","d":[1.123456789012345678,"語"]}';
+  assert.equal(stringifyJSON(parseJSON(exact)), exact);
+
   const db = new Locus({ tls });
   const [keys, silent] = [db.keyspace(), db.keyspace("silent")];
   assert.equal(await keys.get("k"), "value");
