@@ -6,7 +6,7 @@ plugins:
   - local: ["go", "run", "google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.2"]
     out: locuspb
     opt: ["module=github.com/locuskv/locus/api/locuspb"]
-  - local: ["go", "run", "github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto@v0.6.1-0.20240319094008-0393e58bdf10"]
+  - local: ["go", "run", "github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto@v0.6.1"]
     out: locuspb
     opt: ["module=github.com/locuskv/locus/api/locuspb", "features=marshal+unmarshal+size"]
     # What api/codec.go uses, with all that is in it.

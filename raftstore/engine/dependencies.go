@@ -10,7 +10,7 @@ import (
 // modules, which any other release may change. Writes could then stop without an error.
 var testedReleases = map[string]string{
 	"github.com/dgraph-io/badger/v4":    "v4.9.6",
-	"github.com/dgraph-io/ristretto/v2": "v2.2.0",
+	"github.com/dgraph-io/ristretto/v2": "v2.4.2",
 }
 
 // readBuildInfo is a variable for tests.

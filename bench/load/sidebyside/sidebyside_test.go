@@ -152,7 +152,7 @@ func TestCheckout(t *testing.T) {
 	require.NoError(t, os.MkdirAll(inner, 0o700))
 	write := func(dir, name string) string {
 		path := filepath.Join(dir, "go.mod")
-		require.NoError(t, os.WriteFile(path, fmt.Appendf(nil, "module %s\n\ngo 1.26\n", name), 0o600))
+		require.NoError(t, os.WriteFile(path, fmt.Appendf(nil, "module %s\n\ngo 1.27\n", name), 0o600))
 		return path
 	}
 	helper := write(inner, "github.com/locuskv/locus/bench/peers")

@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/vbauerster/mpb/v8/cwriter"
+	"golang.org/x/term"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
@@ -29,7 +29,7 @@ func (env *Env) KeysIn(keyspace string) output.Keys {
 // that have always had them in that form.
 func (env *Env) RecordKeys() output.Keys {
 	f, ok := env.Out.(*os.File)
-	k, terminal := env.Keys(), env.Confirm != nil || ok && cwriter.IsTerminal(int(f.Fd()))
+	k, terminal := env.Keys(), env.Confirm != nil || ok && term.IsTerminal(int(f.Fd()))
 	k.Show = func(likely bool) bool {
 		if env.Output != "text" {
 			return false

@@ -102,7 +102,7 @@ func TestFnBuildWarnsOfMathRand(t *testing.T) {
 	t.Parallel()
 	for _, path := range []string{"math/rand", "math/rand/v2"} {
 		dir := t.TempDir()
-		save(t, dir, "go.mod", "module dice\ngo 1.26\n")
+		save(t, dir, "go.mod", "module dice\ngo 1.27\n")
 		const source = "package main\nimport %q\nfunc init() { println(rand.Int()) }\nfunc main() {}"
 		save(t, dir, "main.go", fmt.Sprintf(source, path))
 		require.Contains(t, locus(t, nil, "fn", "build", dir).err, "warning: the functions of math/rand repeat", path)

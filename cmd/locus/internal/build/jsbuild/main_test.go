@@ -35,7 +35,7 @@ func cacheDir() string { return filepath.Join(scratch, "cache") }
 
 var install = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("npm", "install", "--prefix", scratch, "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund",
-		enginePackage+"@"+engineVersion, "zod@4.6.7", "core-js-pure@3.51.0").CombinedOutput()
+		enginePackage+"@"+engineVersion, "zod@4.6.7", "core-js-pure@3.52.0").CombinedOutput()
 })
 
 // project returns an empty project below the installed packages.

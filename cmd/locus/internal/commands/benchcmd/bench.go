@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/vbauerster/mpb/v8/cwriter"
+	"golang.org/x/term"
 
 	loadgen "github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/children"
@@ -137,7 +137,7 @@ type liveLine struct {
 // live returns the line. It prints nothing if the error stream is not a terminal.
 func live(env *cli.Env) *liveLine {
 	f, ok := env.Err.(*os.File)
-	return &liveLine{w: env.Err, on: ok && cwriter.IsTerminal(int(f.Fd()))}
+	return &liveLine{w: env.Err, on: ok && term.IsTerminal(int(f.Fd()))}
 }
 
 // Write shows the last line of b.

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/vbauerster/mpb/v8/cwriter"
+	"golang.org/x/term"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -73,7 +73,7 @@ func txnInput(env *cli.Env, args []string) ([]byte, error) {
 		}
 		defer f.Close()
 		in, from = f, args[0]
-	} else if in == io.Reader(os.Stdin) && cwriter.IsTerminal(int(os.Stdin.Fd())) {
+	} else if in == io.Reader(os.Stdin) && term.IsTerminal(int(os.Stdin.Fd())) {
 		fmt.Fprintln(env.Err, "type put and delete commands, one per line; Ctrl-D commits them, Ctrl-C writes nothing")
 	}
 	return cli.ReadInput(in, from, maxTxnInput, "the commands of a transaction")

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/vbauerster/mpb/v8/cwriter"
+	"golang.org/x/term"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
@@ -49,7 +49,7 @@ status, unless --keep-going is given.`,
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		p := newSession(env, cmd.Root().PersistentFlags(), newRoot)
 		defer func() { err = errors.Join(err, p.connection.Close()) }()
-		if env.In == io.Reader(os.Stdin) && cwriter.IsTerminal(int(os.Stdin.Fd())) {
+		if env.In == io.Reader(os.Stdin) && term.IsTerminal(int(os.Stdin.Fd())) {
 			return p.interactive(cmd.Context())
 		}
 		return p.script(cmd.Context(), keepGoing)
@@ -62,7 +62,7 @@ func (p *session) interactive(ctx context.Context) (err error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	var in *prompt.Input
-	if p.env.Out == io.Writer(os.Stdout) && cwriter.IsTerminal(int(os.Stdout.Fd())) {
+	if p.env.Out == io.Writer(os.Stdout) && term.IsTerminal(int(os.Stdout.Fd())) {
 		state := prompt.StateDir(p.env.Getenv, "locus")
 		in = prompt.NewEditor(prompt.NewHistory(state), p.complete)
 		p.toTerminal = true

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/vbauerster/mpb/v8/cwriter"
+	"golang.org/x/term"
 
 	benchnative "github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/tpcc/locustpcc"
@@ -232,7 +232,7 @@ func takeHangups(env *cli.Env, signals chan<- os.Signal, log *slog.Logger) (stop
 	switch {
 	case signal.Ignored(syscall.SIGHUP): // by nohup
 		return func() {}
-	case env.In == io.Reader(os.Stdin) && cwriter.IsTerminal(int(os.Stdin.Fd())):
+	case env.In == io.Reader(os.Stdin) && term.IsTerminal(int(os.Stdin.Fd())):
 		signal.Notify(signals, syscall.SIGHUP)
 		return func() {}
 	}

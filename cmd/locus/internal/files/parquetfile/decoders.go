@@ -14,7 +14,7 @@ import (
 // decodersOf returns a file with a schema and no pages of its own. Each column chunk of its only row group decodes the
 // plainPages that it is given.
 func decodersOf(schema []format.SchemaElement) (*parquet.File, error) {
-	var g format.RowGroup
+	g := format.RowGroup{NumRows: 1} // the library reads no pages in a group without rows
 	for _, e := range schema {
 		if e.Type.Valid {
 			g.Columns = append(g.Columns, format.ColumnChunk{MetaData: format.ColumnMetaData{Type: e.Type.V, TotalCompressedSize: math.MaxInt64}})

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/vbauerster/mpb/v8"
-	"github.com/vbauerster/mpb/v8/cwriter"
 	"github.com/vbauerster/mpb/v8/decor"
+	"golang.org/x/term"
 
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 )
@@ -56,7 +56,7 @@ func (s *shared) through(pool *mpb.Progress) {
 // New makes a reporter for f: with bars if f is a terminal, else with plain lines.
 func New(f *os.File) *Reporter {
 	r := Lines(f)
-	r.bars = cwriter.IsTerminal(int(f.Fd()))
+	r.bars = term.IsTerminal(int(f.Fd()))
 	return r
 }
 
@@ -151,7 +151,7 @@ func (s *Step) Done() {
 
 // draw shows the step as a bar or, without a total, as a spinner.
 func (s *Step) draw(w io.Writer) {
-	s.pool = mpb.New(mpb.WithOutput(w), mpb.WithWidth(barWidth), mpb.WithAutoRefresh())
+	s.pool = mpb.New(mpb.WithOutput(w), mpb.WithWidth(barWidth), mpb.WithAutoRefresh(), mpb.ForceTTY())
 	name := mpb.PrependDecorators(decor.Name("  "+s.name+" ", decor.WCSyncSpaceR))
 	if s.total <= 0 {
 		s.bar = s.pool.New(0, mpb.SpinnerStyle().PositionLeft(), name, mpb.BarWidth(2),

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds NAME.wasm and totals/totals.wasm.
-# It needs Go, 1.26 or later, and no network.
+# It needs Go, 1.27 or later, and no network.
 set -eu
 cd "$(dirname "$0")"
 build() { # MODULE SOURCE
