@@ -54,22 +54,22 @@ limit reads 10
 
 func TestParseManifestRefuses(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                "line 1: it is not \"locus 1\"",
-		"locus 1":                         "line 1: it is not \"locus 1\"",
-		"locus 2\nfunction a pure raw\n":  "line 1: it is not \"locus 1\"",
-		"locus 1\n":                       "it declares no function",
-		"locus 1\nfunction a pure raw":    "line 2: it does not end with a line feed",
-		"locus 1\nfunction a pure\n":      "line 2: it is not \"function NAME KIND CODEC\"",
-		"locus 1\nfunktion a pure raw\n":  "line 2: it begins with \"funktion\", not with function, reads, writes, sends, keyspace, table, limit, commutative, as-caller or column",
-		"locus 1\nfunction a  pure raw\n": "line 2: it is not \"function NAME KIND CODEC\"",
-		"locus 1\nfunction  pure raw\n":   "line 2: a function's name is empty",
-		"locus 1\nfunction a! pure raw\n": "line 2: a function's name may hold letters, digits, '-', '_' and '.' only, and begins with a letter or digit",
-		"locus 1\nfunction a fast raw\n":  "line 2: the kind of a is \"fast\", not pure, read-only, read-write, procedure, range or map",
-		"locus 1\nfunction a  raw\n":      "line 2: the kind of a is \"\", not pure, read-only, read-write, procedure, range or map",
-		"locus 1\nfunction a pure xml\n":  "line 2: the codec of a is \"xml\", not raw, json or proto",
+		"":                                                    "line 1: it is not \"locus 1\"",
+		"locus 1":                                             "line 1: it is not \"locus 1\"",
+		"locus 2\nfunction a pure raw\n":                      "line 1: it is not \"locus 1\"",
+		"locus 1\n":                                           "it declares no function",
+		"locus 1\nfunction a pure raw":                        "line 2: it does not end with a line feed",
+		"locus 1\nfunction a pure\n":                          "line 2: it is not \"function NAME KIND CODEC\"",
+		"locus 1\nfunktion a pure raw\n":                      "line 2: it begins with \"funktion\", not with function, reads, writes, sends, keyspace, table, limit, commutative, as-caller or column",
+		"locus 1\nfunction a  pure raw\n":                     "line 2: it is not \"function NAME KIND CODEC\"",
+		"locus 1\nfunction  pure raw\n":                       "line 2: a function's name is empty",
+		"locus 1\nfunction a! pure raw\n":                     "line 2: a function's name may hold letters, digits, '-', '_' and '.' only, and begins with a letter or digit",
+		"locus 1\nfunction a fast raw\n":                      "line 2: the kind of a is \"fast\", not pure, read-only, read-write, procedure, range or map",
+		"locus 1\nfunction a  raw\n":                          "line 2: the kind of a is \"\", not pure, read-only, read-write, procedure, range or map",
+		"locus 1\nfunction a pure xml\n":                      "line 2: the codec of a is \"xml\", not raw, json or proto",
 		"locus 1\nfunction a pure raw\nfunction a pure raw\n": "line 3: it declares the function a twice",
 		"locus 1\n" + strings.Repeat("x", MaxManifestLen):     "it is longer than 16384 bytes",
-		"locus 1\nreads a\n": "line 2: it begins with reads and stands before the first function",
+		"locus 1\nreads a\n":                                  "line 2: it begins with reads and stands before the first function",
 	} {
 		_, err := ParseManifest(text)
 		require.EqualError(t, err, want, "%q", text)
