@@ -10,4 +10,13 @@ plugins:
     out: locuspb
     opt: ["module=github.com/locuskv/locus/api/locuspb", "features=marshal+unmarshal+size"]
     # What api/codec.go uses, with all that is in it.
-    types: [locus.v1.BatchRequest, locus.v1.BatchResponse, locus.v1.RaftFrame]
+    types:
+      - locus.v1.BatchRequest
+      - locus.v1.BatchResponse
+      - locus.v1.RaftFrame
+      # buf skips a file unless one of its types is named.
+      - locus.v1.ChangesRequest
+      - locus.v1.Txn
+      - locus.v1.Message
+      - locus.v1.Task
+      - locus.v1.Span
