@@ -74,7 +74,7 @@ func TestLifeOfNodes(t *testing.T) {
 		locus(t, nil, "placement", "simulate", "--view", saved, "--stop-zone", "x").fails(t, `no store is in zone "x"`)
 		for text, want := range map[string]string{
 			`{"nodes": []}`: `unknown field "nodes"`, "": "empty or truncated", "{}\n{}": "unexpected trailing data in line 1",
-			"{\n,}": "line 2: invalid character", `{"stores": [{"id": "1"}]}`: "line 1: string is invalid for stores.id",
+			"{\n,}": "line 2: invalid character", `{"stores": [{"id": "1"}]}`: "line 1: string is invalid for stores.0.id",
 		} {
 			require.NoError(t, os.WriteFile(saved, []byte(text), 0o600))
 			locus(t, nil, "placement", "simulate", "--view", saved).fails(t, want)
