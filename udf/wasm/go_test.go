@@ -121,7 +121,8 @@ func TestOutputsUpToTheLimit(t *testing.T) {
 		return s.Batches(udf.Span{})[0]
 	}
 	find := both(t, "find")
-	slow := newRuntime(t, Options{CacheDir: guestcache.Dir(), CallTimeout: time.Minute}) // this can take a second on a busy machine
+	// Encoding so many escapes takes more than the default fuel, and a second on a busy machine.
+	slow := newRuntime(t, Options{CacheDir: guestcache.Dir(), Fuel: 1e9, CallTimeout: time.Minute})
 	find["guest"] = compile(t, slow, "find", exampleModule(t, "go", "find"))
 	for name, f := range find {
 		t.Run(name, func(t *testing.T) {

@@ -29,7 +29,7 @@ async function testKeyv(url) {
   await cache.setMany(keys.map((key, i) => ({ key, value: values[i], ttl: i % 2 ? 3_600_000 : undefined })));
   assert.deepEqual(errors, []);
   assert.deepEqual(await cache.getMany([...keys, "none"]), [...values, undefined]);
-  assert.equal(await cache.deleteMany(["key0", "key1"]), true);
+  assert.deepEqual(await cache.deleteMany(["key0", "key1"]), [true, true]);
   assert.deepEqual(await cache.hasMany(["key0", "key1", "key2"]), [false, false, true]);
   await cache.clear();
   assert.deepEqual(await cache.getMany(keys), keys.map(() => undefined));
