@@ -165,6 +165,9 @@ func checkRequest(in *openapi3filter.RequestValidationInput, sent []byte) error 
 	if described := operation.RequestBody; described != nil && described.Value.Content[jsonType] != nil &&
 		(kind == "" || kind == formType || kind == "text/plain" || kind == jsonType) {
 		r.Header.Set("Content-Type", jsonType)
+		if len(sent) == 0 { // with a type, the library would decode it instead of taking it for omitted
+			r.Header.Del("Content-Type")
+		}
 		in.Options.ExcludeRequestBody = false
 	}
 	return openapi3filter.ValidateRequest(context.Background(), in)
