@@ -206,7 +206,7 @@ func TestFunctions(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, flights.Module, 0o600))
 		a := locus(t, env, "fn", "register", flights.FunctionName, file)
 		require.Zero(t, a.code, a.err)
-		require.Regexp(t, `^registered flights-delays version 1 \(range, \d\.\d MB\)\n$`, a.out)
+		require.Equal(t, "registered flights-delays version 1 (range, 5.0 MB)\n", a.out)
 		require.NoError(t, os.WriteFile(file, []byte("not wasm"), 0o600))
 		bad := locus(t, env, "fn", "register", "broken", file)
 		require.Equal(t, 1, bad.code)
