@@ -1,6 +1,6 @@
 module github.com/locuskv/locus/bench/peers
 
-go 1.27.0
+go 1.27.5
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1

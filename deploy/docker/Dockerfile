@@ -1,7 +1,7 @@
 # "make image" builds this file, and passes the exact version of the checkout. The default is for docker compose.
 ARG VERSION=0.3.0-dev
 
-FROM golang:1.27 AS build
+FROM golang:1.27.5 AS build
 WORKDIR /src
 COPY . .
 RUN mkdir /out && deploy/packages/notices >/out/THIRD-PARTY-NOTICES
