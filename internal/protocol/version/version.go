@@ -111,11 +111,13 @@ const (
 	LargeApps = Bundles
 	// QuickStops lets the job of an app stop without a silent node, because all nodes follow rule J8.
 	QuickStops = Bundles
+	// SafeDefaults adds the records and messages that keep the default settings from leaking or losing data.
+	SafeDefaults Number = 22
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Bundles
+const Supported = SafeDefaults
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
