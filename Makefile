@@ -8,11 +8,11 @@ help: ## print this
 test: ## the default tests
 	go test ./...
 
-integration: ## the long cluster suites, and the tests that need old releases, many processes, a browser or other programs
+integration: ## the long cluster suites, and the tests that need the last release, many processes, a browser or other programs
 	.ci/integration
 
 soak: ## also the long tests: full sizes, benchmarks and mutations; takes hours, and needs an idle machine
-	LOCUS_SOAK=1 LOCUS_ALL_RELEASES=1 go test -tags integration -count=1 -p 1 -timeout 4h ./...
+	LOCUS_SOAK=1 go test -tags integration -count=1 -p 1 -timeout 4h ./...
 	LOCUS_SOAK=1 .ci/race -count=1
 
 race: ## the core packages under the race detector, with the costly invariant checks

@@ -12,7 +12,7 @@
 // Robustness:
 //
 //	check      injects faults under load and checks the guarantees: "locus check"
-//	kill       tests crashes, power loss, full disks and upgrades from each release
+//	kill       tests crashes, power loss, full disks and upgrades from the newest release
 //	operate    tests rolling restarts, draining and decommissioning under load, and the benchmark commands
 //	flights    compares jobs and windows over real data with independent programs
 //	soak       observes a cluster whose data grows and ages: "locus bench soak"

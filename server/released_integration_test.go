@@ -24,5 +24,6 @@ func TestOpensReleased(t *testing.T) {
 		"format12/killed", "format13/killed", "format14/killed", "format15/killed", "format14/dd860307", "format15/dd860307",
 		"format16/killed", "format17/killed", "format18/killed", "format19/killed", "format20/killed", "format21/killed",
 		"format16/fd907e0f", "format17/fd907e0f", "format18/fd907e0f", "format19/fd907e0f", "format20/fd907e0f",
+		"format21/c1aa586b",
 	)
 }

@@ -138,11 +138,7 @@ func testOpens(t *testing.T, directories ...string) {
 				_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
 				require.NoError(t, err)
 				want := listing(t, db)
-				latest := strings.HasPrefix(how, fmt.Sprintf("format%d/", version.Supported))
-				if strings.HasSuffix(how, "fd907e0f") { // it began all its clusters at version 20
-					latest = version.Supported == version.Erasure
-				}
-				if !latest {
+				if !strings.HasPrefix(how, fmt.Sprintf("format%d/", version.Supported)) {
 					require.Error(t, n.gate.Refuse(version.Supported), "a new program alone does not raise the version")
 				}
 				eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })

@@ -22,12 +22,3 @@ func TestALoadKnowsTheRetentionWindowFromItsStart(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, l.Close()) })
 	require.Equal(t, 30*time.Second, l.retention)
 }
-
-func TestALoadKnowsTheRetentionWindowOfAReleaseThatReportsNone(t *testing.T) {
-	c := clustertest.New(t, cluster.Options{Binary: clustertest.Releases()[2].Binary(t), Args: []string{"--retention", "30s"}}, false)
-	require.NoError(t, c.Start(t.Context(), 1))
-	l, err := startLoad(t.Context(), ownTarget(c), 1, time.Second, Options{}.WithDefaults().retention())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, l.Close()) })
-	require.Equal(t, 30*time.Second, l.retention)
-}

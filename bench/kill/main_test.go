@@ -37,13 +37,7 @@ func TestMain(m *testing.M) {
 // newCluster creates a cluster as the flags say. args are further flags of its nodes.
 func newCluster(t *testing.T, args ...string) *cluster.Cluster {
 	t.Helper()
-	return newClusterIn(t, "", args...)
-}
-
-// newClusterIn is newCluster with a directory for the nodes' data.
-func newClusterIn(t *testing.T, data string, args ...string) *cluster.Cluster {
-	t.Helper()
-	o := cluster.Options{Binary: *locus, Data: data, Args: append([]string{"--log-level", *level, check.FunctionsFlag}, args...)}
+	o := cluster.Options{Binary: *locus, Args: append([]string{"--log-level", *level, check.FunctionsFlag}, args...)}
 	if o.Binary == "" && *race {
 		o.Binary = clustertest.Binary(t, "-race")
 	}

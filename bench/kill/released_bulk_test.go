@@ -26,27 +26,19 @@ import (
 // A bulk writer writes each record once with either release.
 func TestReleasedNodesAndBulkCommands(t *testing.T) {
 	t.Parallel()
-	for _, r := range clustertest.Releases() {
-		t.Run(r.Commit, func(t *testing.T) {
-			released, ctx := r.Binary(t), t.Context()
-			n, err := newCluster(t).Add()
-			require.NoError(t, err)
-			first := uint64(hlc.FromTime(time.Now()))
-			want := [][]bool{nil, {true}, nil}
-			if r.Version > 6 { // only the first two releases return no list
-				want = [][]bool{{true}, {true}, {true}}
-			}
-			for round, binary := range []string{released, "", released} {
-				n.SetBinary(binary)
-				require.NoError(t, n.Start(ctx))
-				for i := range round + 1 { // retries of the earlier commands, and a new one
-					s := &locuspb.Session{Id: []byte("0123456789abcdef"), Number: uint64(i + 1), Floor: 1, FirstAttempt: first, Retry: true}
-					require.Equal(t, want[i], writeWithExtra(t, n.Addr(), s).GetExtraWritten(), "round %d, command %d", round, i)
-				}
-				loadOnce(t, n.Addr(), fmt.Sprint("round-", round, "/"))
-				require.NoError(t, n.Stop(ctx))
-			}
-		})
+	released, ctx := clustertest.Released(t), t.Context()
+	n, err := newCluster(t).Add()
+	require.NoError(t, err)
+	first := uint64(hlc.FromTime(time.Now()))
+	for round, binary := range []string{released, "", released} {
+		n.SetBinary(binary)
+		require.NoError(t, n.Start(ctx))
+		for i := range round + 1 { // retries of the earlier commands, and a new one
+			s := &locuspb.Session{Id: []byte("0123456789abcdef"), Number: uint64(i + 1), Floor: 1, FirstAttempt: first, Retry: true}
+			require.Equal(t, []bool{true}, writeWithExtra(t, n.Addr(), s).GetExtraWritten(), "round %d, command %d", round, i)
+		}
+		loadOnce(t, n.Addr(), fmt.Sprint("round-", round, "/"))
+		require.NoError(t, n.Stop(ctx))
 	}
 }
 

@@ -21,23 +21,11 @@ import (
 // TestReleasedAndBack runs nodes of the released program and of this one in one cluster, under load. One node after
 // another gets the other program, after a stop or a kill: first at random, then all get this one, the released one, and
 // this one again. Then "locus upgrade finish" begins the next version, while a node is killed, and the way back is closed.
-// From the fifth release on, the load also transfers between accounts in different ranges, and checks their sums.
+// The load also transfers between accounts in different ranges, and checks their sums.
 func TestReleasedAndBack(t *testing.T) {
 	t.Parallel()
-	for _, r := range clustertest.Releases() {
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			releasedAndBack(t, r)
-		})
-	}
-}
-
-func releasedAndBack(t *testing.T, release clustertest.Release) {
-	released, data := release.Binary(t), ""
-	if release.Version == 1 {
-		data = clustertest.RoomyDir(t)
-	}
-	c, rng := newClusterIn(t, data), newRand(t)
+	released := clustertest.Released(t)
+	c, rng := newCluster(t), newRand(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	programs := map[bool]string{true: released, false: ""}
@@ -50,11 +38,8 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 	}
 	require.NoError(t, cluster.StartAll(ctx, c.Nodes()...))
 	l := startLoad(ctx, t, c, 4)
-	require.NoError(t, l.StartEvents(ctx), "a cluster without events is checked without them")
-	transacts := release.Version >= uint32(version.Erasure)
-	if transacts {
-		require.NoError(t, l.StartTransactions(ctx))
-	}
+	require.NoError(t, l.StartEvents(ctx))
+	require.NoError(t, l.StartTransactions(ctx))
 	require.NoError(t, l.AwaitHealthy(ctx, 3))
 	exchange := func(n *cluster.Node, wanted bool) {
 		t.Helper()
@@ -69,9 +54,7 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 		n.SetBinary(programs[wanted])
 		require.NoError(t, n.Start(ctx))
 		require.NoError(t, l.AwaitHealthy(ctx, 3))
-		if transacts {
-			awaitTransfers(t, l)
-		}
+		awaitTransfers(t, l)
 	}
 	if testflag.Soak() {
 		for range 20 {
@@ -88,7 +71,7 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 		}
 	}
 	all(false)
-	if release.Version == uint32(version.Supported) { // there is no upgrade to finish
+	if clustertest.ReleasedVersion == version.Supported { // there is no upgrade to finish
 		all(true)
 		l.Stop()
 		judge(ctx, t, l, 3)
@@ -100,12 +83,9 @@ func releasedAndBack(t *testing.T, release clustertest.Release) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) { // the last node tells its version with its first heartbeat
 		s, err := db.Status(ctx)
 		require.NoError(t, err)
-		require.Equal(t, client.Upgrade{Version: release.Version, Next: uint32(version.Supported)}, s.Upgrade)
+		require.Equal(t, client.Upgrade{Version: clustertest.ReleasedVersion, Next: uint32(version.Supported)}, s.Upgrade)
 	}, time.Minute, 100*time.Millisecond)
 	all(true)
-	if release.Version == uint32(version.First) {
-		require.Error(t, db.FinishUpgrade(ctx), "nodes of the first release know no versions")
-	}
 	all(false)
 
 	require.Eventually(t, func() bool { return db.FinishUpgrade(ctx) == nil }, time.Minute, 100*time.Millisecond)

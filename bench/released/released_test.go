@@ -17,16 +17,6 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 
-// eachRelease runs a test with the sources of each release that has conformance suites.
-func eachRelease(t *testing.T, test func(t *testing.T, r clustertest.Release, sources string)) {
-	t.Parallel()
-	for _, r := range clustertest.Releases() {
-		if r.Version >= 15 {
-			t.Run(r.Commit, func(t *testing.T) { test(t, r, r.Unpack(t)) })
-		}
-	}
-}
-
 func run(t *testing.T, dir string, command ...string) string {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), command[0], command[1:]...)
@@ -36,22 +26,15 @@ func run(t *testing.T, dir string, command ...string) string {
 	return string(out)
 }
 
-// compile builds files of a release's suite against the packages of this tree, as if they were in a directory of it. The
-// internal packages that support the suites come from the release too, if this tree has them under other paths.
-func compile(t *testing.T, into, sources, suite string, patterns ...string) (executable string) {
+// compile builds files of the release's suite against the packages of this tree, as if they were in a directory of it.
+func compile(t *testing.T, into, suite string, patterns ...string) (executable string) {
 	added := map[string]string{}
-	add := func(into, pattern string) {
-		files, err := filepath.Glob(pattern)
+	for _, pattern := range patterns {
+		files, err := filepath.Glob(filepath.Join(suite, pattern))
 		require.NoError(t, err)
 		for _, file := range files {
 			added[filepath.Join(into, filepath.Base(file))] = file
 		}
-	}
-	for _, pattern := range patterns {
-		add(into, filepath.Join(suite, pattern))
-	}
-	for _, support := range []string{"internal/httprecord", "internal/testflag"} {
-		add("../../"+support, filepath.Join(sources, support, "*.go"))
 	}
 	text, err := json.Marshal(map[string]any{"Replace": added})
 	require.NoError(t, err)
@@ -64,38 +47,35 @@ func compile(t *testing.T, into, sources, suite string, patterns ...string) (exe
 func TestReleasedClients(t *testing.T) {
 	testflag.Program(t, "npm")
 	testflag.Program(t, "micromamba")
-	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
-		run(t, sources, "git", "init") // the script asks Git for the clients' files
-		run(t, sources, "git", "add", "--all")
-		clients, suite := filepath.Join(t.TempDir(), "clients"), filepath.Join(sources, "client/internal/conformance")
-		run(t, sources, ".ci/clients", clients)
-		tests := compile(t, "./testdata/clients", sources, suite, "*.go")
-		out := run(t, suite, "env", "LOCUS_BINARY="+clustertest.Binary(t), "LOCUS_CLIENTS="+clients, tests, "-test.v", "-test.timeout=30m")
-		for _, language := range []string{"typescript", "python-sync", "python-async"} {
-			require.Contains(t, out, "--- PASS: TestConformance/"+language+" ")
-		}
-	})
+	t.Parallel()
+	sources := clustertest.ReleasedSources(t)
+	run(t, sources, "git", "init") // the script asks Git for the clients' files
+	run(t, sources, "git", "add", "--all")
+	clients, suite := filepath.Join(t.TempDir(), "clients"), filepath.Join(sources, "client/internal/conformance")
+	run(t, sources, ".ci/clients", clients)
+	tests := compile(t, "./testdata/clients", suite, "*.go")
+	out := run(t, suite, "env", "LOCUS_BINARY="+clustertest.Binary(t), "LOCUS_CLIENTS="+clients, tests, "-test.v", "-test.timeout=30m")
+	for _, language := range []string{"typescript", "python-sync", "python-async"} {
+		require.Contains(t, out, "--- PASS: TestConformance/"+language+" ")
+	}
 }
 
 // The suite runs in its own directory, where it finds the modules in C and Rust, and builds the one in Go.
 func TestReleasedGoRustAndC(t *testing.T) {
-	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
-		suite := filepath.Join(sources, "udf/conformance")
-		out := run(t, suite, compile(t, "./testdata/guests", sources, suite, "conformance_test.go", "go_test.go"), "-test.v")
-		for _, language := range []string{"Go", "Rust", "C"} {
-			require.Contains(t, out, "--- PASS: Test"+language+" ")
-		}
-	})
+	t.Parallel()
+	sources := clustertest.ReleasedSources(t)
+	suite := filepath.Join(sources, "udf/conformance")
+	out := run(t, suite, compile(t, "./testdata/guests", suite, "conformance_test.go", "go_test.go"), "-test.v")
+	for _, language := range []string{"Go", "Rust", "C"} {
+		require.Contains(t, out, "--- PASS: Test"+language+" ")
+	}
 }
 
 func TestReleasedTypeScript(t *testing.T) {
 	testflag.Program(t, "npm")
-	eachRelease(t, func(t *testing.T, r clustertest.Release, sources string) {
-		suite := filepath.Join(sources, "cmd/locus/internal/build/jsbuild")
-		if r.Commit == "dd860307" {
-			suite = filepath.Join(sources, "cmd/locus/internal/jsbuild")
-		}
-		tests := compile(t, "./testdata/typescript", sources, suite, "engine.go", "adapter.wasm", "main_test.go", "sdk_test.go")
-		require.Contains(t, run(t, suite, tests, "-test.v", "-builder", r.Binary(t)), "--- PASS: TestProcedures ")
-	})
+	t.Parallel()
+	sources := clustertest.ReleasedSources(t)
+	suite := filepath.Join(sources, "cmd/locus/internal/build/jsbuild")
+	tests := compile(t, "./testdata/typescript", suite, "engine.go", "adapter.wasm", "main_test.go", "sdk_test.go")
+	require.Contains(t, run(t, suite, tests, "-test.v", "-builder", clustertest.Released(t)), "--- PASS: TestProcedures ")
 }

@@ -1,5 +1,5 @@
 # "make image" builds this file, and passes the exact version of the checkout. The default is for docker compose.
-ARG VERSION=0.3.0-dev
+ARG VERSION=0.4.0-dev
 
 FROM golang:1.27.5 AS build
 WORKDIR /src

@@ -16,54 +16,37 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-// newRPC matches the change that each new RPC makes to the generated interface of its service's client. Only gRPC's own
-// stub is meant to implement that interface.
-var newRPC = regexp.MustCompile(`^api/locuspb: (Locus|Node)Client\.\w+: added$`)
-
-// acceptedSince returns the changes since a release that testdata/accepted.txt lists and explains.
-func acceptedSince(t *testing.T, commit string) (changes []string) {
-	text, err := os.ReadFile("testdata/accepted.txt")
+// lines returns the lines of a file, without comments and empty lines.
+func lines(t *testing.T, path string) []string {
+	text, err := os.ReadFile(path)
 	must(t, err)
-	for line := range strings.SplitSeq(string(text), "\n") {
-		if change, ok := strings.CutPrefix(line, commit+" "); ok {
-			changes = append(changes, change)
+	return slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool { return line == "" || line[0] == '#' })
+}
+
+// TestReleasedAPI fails if a program that imports the public packages of the newest release would not compile with this
+// tree, unless testdata/accepted.txt explains the change.
+func TestReleasedAPI(t *testing.T) {
+	old, accepted := unpack(t), lines(t, "testdata/accepted.txt")
+	changes := slices.Concat(
+		incompatible(t, platform{"linux", "amd64"}, old, root),
+		incompatible(t, platform{"wasip1", "wasm"}, filepath.Join(old, "udf/guest"), filepath.Join(root, "udf/guest")))
+	for _, change := range changes {
+		if !slices.Contains(accepted, change) {
+			t.Errorf("incompatible: %s", change)
 		}
 	}
-	return changes
+	for _, change := range accepted {
+		if !slices.Contains(changes, change) {
+			t.Errorf("accepted, but not found: %s", change)
+		}
+	}
 }
 
-// TestReleasedAPI fails if a program that imports any package of a release would not compile with this tree. The releases
-// are the headings of the changelog.
-func TestReleasedAPI(t *testing.T) {
+// unpack returns a directory with the sources of the newest release, whose commit is the changelog's first such heading.
+func unpack(t *testing.T) string {
 	changelog, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
 	must(t, err)
-	releases := regexp.MustCompile(`(?m)^## ([0-9a-f]{7,})$`).FindAllSubmatch(changelog, -1)
-	if len(releases) < 3 {
-		t.Fatalf("the changelog has only %d releases", len(releases))
-	}
-	for _, heading := range releases {
-		commit := string(heading[1])
-		t.Run(commit, func(t *testing.T) {
-			old, accepted := unpack(t, commit), acceptedSince(t, commit)
-			changes := slices.Concat(
-				incompatible(t, platform{"linux", "amd64"}, old, root),
-				incompatible(t, platform{"wasip1", "wasm"}, filepath.Join(old, "udf/guest"), filepath.Join(root, "udf/guest")))
-			for _, change := range changes {
-				if !slices.Contains(accepted, change) && !newRPC.MatchString(change) {
-					t.Errorf("incompatible: %s", change)
-				}
-			}
-			for _, change := range accepted {
-				if !slices.Contains(changes, change) {
-					t.Errorf("accepted, but not found: %s", change)
-				}
-			}
-		})
-	}
-}
-
-// unpack returns a directory with the sources of a commit.
-func unpack(t *testing.T, commit string) string {
+	commit := string(regexp.MustCompile(`(?m)^## ([0-9a-f]{7,})$`).FindSubmatch(changelog)[1])
 	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil &&
 		string(output(t, exec.Command("git", "rev-parse", "--is-shallow-repository"))) == "true\n" {
 		t.Skipf("this clone is shallow and does not have the commit %s", commit)
@@ -75,13 +58,17 @@ func unpack(t *testing.T, commit string) string {
 	return dir
 }
 
-// incompatible compares all importable packages below a folder of a release with those of this tree.
+// incompatible compares the public packages below a folder of a release with those of this tree.
 func incompatible(t *testing.T, p platform, oldFolder, newFolder string) (changes []string) {
 	before, after := newTree(t, p), newTree(t, p)
 	released, present := before.addImportable(oldFolder), after.addImportable(newFolder)
 	if len(released) == 0 {
 		t.Fatalf("%s has no importable package", oldFolder)
 	}
+	undocumented := lines(t, "../importrules/testdata/released.txt")
+	released = slices.DeleteFunc(released, func(path string) bool {
+		return slices.Contains(undocumented, strings.TrimPrefix(path, module+"/"))
+	})
 	t.Logf("comparing %d packages for %s", len(released), p.os)
 	for _, path := range released {
 		messages := []string{"removed"}

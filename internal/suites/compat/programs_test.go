@@ -6,27 +6,16 @@ import (
 	"errors"
 	"go/token"
 	"go/types"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// TestReleasedPrograms type-checks the examples and the external tests of a release with the public packages of this tree,
-// as if they were a user's programs. Some of them also use internal packages or hooks for tests, which a user does not
-// have. An error is therefore accepted if it also occurs with the public packages of the release itself.
+// TestReleasedPrograms type-checks the examples and the external tests of the newest release with the public packages of
+// this tree, as if they were a user's programs. Some of them also use internal packages or hooks for tests, which a
+// user does not have. An error is therefore accepted if it also occurs with the public packages of the release itself.
 func TestReleasedPrograms(t *testing.T) {
-	commits := []string{"fd907e0f"}
-	if os.Getenv("LOCUS_ALL_RELEASES") == "1" {
-		commits = append(commits, "dd860307")
-	}
-	for _, commit := range commits {
-		t.Run(commit, func(t *testing.T) { checkPrograms(t, unpack(t, commit)) })
-	}
-}
-
-// checkPrograms is TestReleasedPrograms for the sources of one release.
-func checkPrograms(t *testing.T, old string) {
+	old := unpack(t)
 	linux := platform{"linux", "amd64"}
 	before, after := newTree(t, linux), newTree(t, linux)
 	programs, imports := before.programs(old)

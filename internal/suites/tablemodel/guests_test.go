@@ -41,17 +41,13 @@ func TestPathsOfGuests(t *testing.T) {
 			return buildTypeScript(t, clustertest.Binary(t), guest)
 		}},
 		{"released TypeScript", func(t *testing.T, guest string) []byte {
-			return buildTypeScript(t, release().Binary(t), guest)
+			return buildTypeScript(t, clustertest.Released(t), guest)
 		}},
 	}
 	for _, b := range builders {
 		for _, guest := range []string{"procedure", "app"} {
 			t.Run(b.name+" "+guest, func(t *testing.T) {
-				checkFunctions(t, functions{
-					module:         b.build(t, guest),
-					app:            guest == "app",
-					releasedTables: b.name == "released Go" && guest != "app",
-				})
+				checkFunctions(t, functions{module: b.build(t, guest), app: guest == "app"})
 			})
 		}
 	}
@@ -74,13 +70,8 @@ func TestPathsOfNativeFunctions(t *testing.T) {
 		locustest.Functions(udf.Inline(udf.Procedure("write", write, keyspaces)), udf.View("read", read, keyspaces)))
 }
 
-func release() clustertest.Release {
-	all := clustertest.Releases()
-	return all[len(all)-1]
-}
-
 func buildReleasedGo(t *testing.T, guest string) []byte {
-	sources := release().Unpack(t)
+	sources := clustertest.ReleasedSources(t)
 	require.NoError(t, os.RemoveAll(filepath.Join(sources, testdata)))
 	require.NoError(t, os.CopyFS(filepath.Join(sources, testdata), os.DirFS("testdata")))
 	runIn(t, sources, "env", "GOOS=wasip1", "GOARCH=wasm",
@@ -119,8 +110,6 @@ type functions struct {
 	module []byte // nil for native functions
 	app    bool
 	away   bool // each call reads a key outside its home range
-	// releasedTables says that the module links a package tables that may lack replace_fields.
-	releasedTables bool
 }
 
 func checkFunctions(t *testing.T, f functions, options ...locustest.Option) {
@@ -167,10 +156,6 @@ func (f functions) install() {
 
 // run calls the view for a step that only reads, and otherwise the procedure.
 func (f functions) run(s scenario, st step) (raw, error) {
-	if f.releasedTables && st.Ops[0].Op == "replace_fields" {
-		return f.inTransaction(s, st)
-	}
-
 	name := "write"
 	if st.onlyReads() {
 		name = "read"

@@ -24,7 +24,8 @@
 # strictly bound to a region, and rules for the system range. make.sh BINARY ../format20 has instead compressed tables, an
 # audited keyspace, a completed erasure and a running one. format16/fd907e0f to format20/fd907e0f are the killed directories
 # of these five runs with the binary of that release, so all are at version 20. make.sh BINARY ../format21 has instead
-# bundles of outcomes, and a queue whose jobs have inline payloads.
+# bundles of outcomes, and a queue whose jobs have inline payloads. format21/c1aa586b is the killed directory of that run
+# with the binary of that release.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"

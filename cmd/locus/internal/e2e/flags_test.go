@@ -3,7 +3,6 @@ package e2e
 import (
 	"flag"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,30 +15,26 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/commands"
 )
 
-var listReleased = flag.String("released", "", "the commit of a release: write testdata/commands-COMMIT.txt from the commands as they are")
+var listReleased = flag.Bool("released", false, "write testdata/commands.txt from the commands as they are")
 
-// TestReleasedCommands keeps scripts working: every command and flag of each release (testdata/commands-*.txt) still
-// exists, with the same shorthand and type.
+// TestReleasedCommands keeps scripts working: every command and flag of the newest release still exists, with the same
+// shorthand and type. A line leaves testdata/commands.txt only together with an upgrade step in the changelog.
 func TestReleasedCommands(t *testing.T) {
 	var lines []string
 	for _, c := range allCommands(commands.NewRoot(&cli.Env{})) {
 		lines = append(lines, surface(c)...)
 	}
 	slices.Sort(lines)
-	if *listReleased != "" {
-		require.NoError(t, os.WriteFile("testdata/commands-"+*listReleased+".txt", []byte(strings.Join(lines, "\n")+"\n"), 0o644))
+	const path = "testdata/commands.txt"
+	if *listReleased {
+		require.NoError(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 	}
-	paths, err := filepath.Glob("testdata/commands-*.txt")
+	released, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, len(paths), 5)
-	for _, path := range paths {
-		released, err := os.ReadFile(path)
-		require.NoError(t, err)
-		require.Greater(t, strings.Count(string(released), "\n"), 100, path)
-		for line := range strings.Lines(string(released)) {
-			if line = strings.TrimSpace(line); !slices.Contains(lines, line) {
-				t.Errorf("%s: %q does not exist", path, line)
-			}
+	require.Greater(t, strings.Count(string(released), "\n"), 100)
+	for line := range strings.Lines(string(released)) {
+		if line = strings.TrimSpace(line); !slices.Contains(lines, line) {
+			t.Errorf("%q does not exist", line)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func TestReleasedNodes(t *testing.T) {
 		}
 		return spawnIn(t, nil, binary, certificate, args...)
 	}
-	dir, address := clustertest.RoomyDir(t), ""
+	dir, address := t.TempDir(), ""
 	var addresses []string
 	for i, program := range []string{released, "", released} {
 		address = start(program, filepath.Join(dir, string(rune('a'+i))), address).serves(t).Address
