@@ -84,13 +84,20 @@ type Identity struct {
 
 // Auth manages the users, tokens and grants of a cluster. All methods but WhoAmI need PermissionAdmin on AllKeyspaces.
 // Each change is atomic, and takes effect once.
-type Auth struct{ db *DB }
+type Auth struct {
+	db       *DB
+	prepares bool
+}
 
 // Auth returns the methods for users, tokens and grants. It does no I/O.
-func (db *DB) Auth() Auth { return Auth{db} }
+func (db *DB) Auth() Auth { return Auth{db: db} }
+
+// Preparing returns an Auth whose changes prepare a later Enable. Without it, a cluster whose permissions are off refuses
+// grants, revocations, limits and the removal of users with *InvalidArgumentError, because it would not enforce them.
+func (a Auth) Preparing() Auth { return Auth{db: a.db, prepares: true} }
 
 // Enable starts enforcing permissions, and makes admin an administrator of the cluster. It creates that user if necessary.
-// Every node must be up, and run with TLS and --tls-node-name.
+// Every node must be up, and run with TLS. A new cluster with TLS enforces permissions from its start.
 func (a Auth) Enable(ctx context.Context, admin string) (AuthChange, error) {
 	return a.change(ctx, &authpb.Operation{User: admin, Kind: &authpb.Operation_Enable{Enable: &authpb.Enable{}}})
 }
@@ -205,7 +212,7 @@ func (a Auth) change(ctx context.Context, ops ...*authpb.Operation) (AuthChange,
 }
 
 func (a Auth) apply(ctx context.Context, ops ...*authpb.Operation) (*authpb.ChangeResponse, error) {
-	req := &authpb.ChangeRequest{Id: rand.Uint64() | 1, Operations: ops}
+	req := &authpb.ChangeRequest{Id: rand.Uint64() | 1, Operations: ops, Prepares: a.prepares}
 	unknown := false // whether an attempt may have taken effect
 	resp, err := callNew(ctx, a.db, "users", func(ctx context.Context, c service) (*authpb.ChangeResponse, error) {
 		resp, err := c.Change(ctx, req)

@@ -155,6 +155,7 @@ func ExampleAuth_Policy() {
 	defer c.Close()
 	auth := c.DB.Auth()
 	must(auth.Disable(ctx))
+	auth = auth.Preparing() // for Enable
 	must(auth.MergeUsers(ctx, []client.User{{Name: "batch"}, {Name: "intern"}}))
 	must(auth.SetLimits(ctx, "batch", client.UserLimits{RequestsPerSecond: 1000}))
 	must(auth.RemoveUser(ctx, "intern"))

@@ -70,20 +70,30 @@ func recipe(t *testing.T, heading string) (text string, urls []string) {
 	return text, strings.Split(find(t, `LOCUS_URL=([\w:/.,-]+)`, text)[0], ",")
 }
 
-// composeCluster runs the commands of compose.yaml without containers. Later commands have the client certificate "me".
+const (
+	// smallNode are the flags that make a node independent of the machine's free space.
+	smallNode = " --min-free-bytes 1 --log-level error"
+	gossipKey = "AAAAAAAAAAAAAAAAAAAAAA=="
+)
+
+// patiently gives the commands of a script the time that they need on a busy machine.
+const patiently = `locus() { command locus "$@" --timeout 5m; }` + "\n"
+
+// composeCluster runs the commands of compose.yaml without containers. Later commands have the client certificate of root.
 func composeCluster(t *testing.T) *machine {
 	m := newMachine(t)
 	compose := strings.NewReplacer(" /data", " data", " /certs", " certs").Replace(read(t, "docker/compose.yaml"))
-	m.run(t, "mkdir data certs\n"+find(t, `(?s)- \|\n(.*?)volumes:`, compose)[0]+"locus cert create-client me --dir data")
-	m.env = append(m.env, "LOCUS_GOSSIP_KEY="+strings.Repeat("A", 43)+"=")
+	m.run(t, "mkdir data certs\n"+find(t, `(?s)- \|\n(.*?)volumes:`, compose)[0]+"locus cert create-client root --dir data")
+	m.env = append(m.env, "LOCUS_GOSSIP_KEY="+gossipKey)
 	for _, variable := range find(t, `(LOCUS_TLS_\w+: .*)`, compose) {
 		m.env = append(m.env, strings.Replace(variable, ": ", "=", 1))
 	}
 	for _, command := range find(t, `command: (start .*)`, compose) {
-		m.serve(t, "locus "+command+" --min-free-bytes 1 --log-level error --data "+t.TempDir())
+		m.serve(t, "locus "+command+smallNode+" --data "+t.TempDir())
 	}
-	m.env = append(m.env, "LOCUS_TLS_CERT=data/client-me.pem", "LOCUS_TLS_KEY=data/client-me.key")
-	m.run(t, "locus init --timeout 5m; locus status --wait --timeout 5m")
+	text, _ := recipe(t, "Docker")
+	m.run(t, patiently+strings.Join(find(t, `docker compose exec n1 (.*)`, text), "\n"))
+	m.env = append(m.env, "LOCUS_TLS_CERT=data/client-root.pem", "LOCUS_TLS_KEY=data/client-root.key")
 	return m
 }
 

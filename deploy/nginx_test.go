@@ -41,7 +41,7 @@ type site struct {
 
 // startNginx changes only the addresses of the nodes and the paths of files in locus.conf.
 func startNginx(t *testing.T, m *machine) site {
-	m.run(t, "locus auth enable --admin me; locus cert create-ca --dir site; locus cert create-node locus.example.com --dir site")
+	m.run(t, "locus cert create-ca --dir site; locus cert create-node locus.example.com --dir site")
 	conf := strings.NewReplacer(
 		"n1.example.com:27400", "127.0.0.1:27400", "n2.example.com:27400", "127.0.0.1:27401", "n3.example.com:27400", "127.0.0.1:27402",
 		"/etc/nginx/locus/site", "site/node-locus.example.com", "/etc/nginx/locus/ca", "certs/ca",
@@ -57,7 +57,7 @@ func startNginx(t *testing.T, m *machine) site {
 		return err == nil && conn.Close() == nil
 	}, time.Minute, 50*time.Millisecond)
 	transport := &http.Transport{DialContext: dial, TLSClientConfig: &tls.Config{RootCAs: roots}}
-	return site{&http.Client{Transport: transport, Timeout: 5 * time.Minute}, m.run(t, "locus token create --user me")}
+	return site{&http.Client{Transport: transport, Timeout: 5 * time.Minute}, m.run(t, "locus token create --user root")}
 }
 
 func (s site) begin(t *testing.T, request, body, lastEventID string) *http.Response {

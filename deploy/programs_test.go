@@ -26,7 +26,10 @@ func run(t *testing.T, env []string, name string, args ...string) string {
 
 // TestAlerts: Prometheus takes the rules, and each fires when it should and not before.
 func TestAlerts(t *testing.T) {
-	run(t, nil, "promtool", "check", "config", "prometheus/prometheus.yml") // and the rules that it names
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, os.DirFS("prometheus")))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.token"), nil, 0o600))
+	run(t, nil, "promtool", "check", "config", filepath.Join(dir, "prometheus.yml")) // and the rules that it names
 	run(t, nil, "promtool", "test", "rules", "prometheus/alerts_test.yml")
 }
 

@@ -109,11 +109,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 	if c.DB, err = client.Open(ctx, client.Options{Addrs: c.Addrs(), TLSFiles: adminFiles, Timeout: timeout}); err != nil {
 		return err
 	}
-	if err := c.WaitHealthy(ctx); err != nil || !cfg.permissions {
-		return err
-	}
-	_, err = c.DB.Auth().Enable(ctx, Admin)
-	return err
+	return c.WaitHealthy(ctx)
 }
 
 // newNode chooses the options and the host of a node that is to join the cluster.

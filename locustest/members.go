@@ -62,7 +62,6 @@ func (c *Cluster) AddNode(ctx context.Context, at Place) (*Node, error) {
 	if c.nodeFiles != (server.TLSFiles{}) {
 		o.Insecure = false
 		o.TLS = c.nodeFiles
-		o.TLSNodeName = nodeName
 	}
 	for _, change := range c.cfg.configure {
 		change(number, o)

@@ -17,13 +17,12 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/tlsfiles"
 	"github.com/locuskv/locus/server"
 )
 
 // Admin is the user of Cluster.DB in a cluster with [Permissions].
 const Admin = "root"
-
-const nodeName = "node.locus.internal"
 
 // Permissions makes the nodes use TLS and enforce permissions. Cluster.DB is then the administrator [Admin], and
 // [Cluster.User] returns clients with fewer permissions.
@@ -98,7 +97,7 @@ func (c *Cluster) createCA() (server.TLSFiles, error) {
 		return server.TLSFiles{}, err
 	}
 	files, err := c.issue(&x509.Certificate{
-		Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost", nodeName}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost", tlsfiles.NodeName}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, certificateLifetime)
 	return server.TLSFiles(files), err

@@ -33,6 +33,9 @@ func (s *authService) Change(ctx context.Context, req *authpb.ChangeRequest) (*a
 	if err := s.n.gate.Refuse(needs); err != nil && (authorize.CallerOf(ctx) != nil || needs > version.Users) {
 		return nil, err
 	}
+	if err := policy.CheckEnforced(s.n.authority.Policy(), req); err != nil {
+		return nil, err
+	}
 	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*authpb.ChangeResponse, error) {
 			return s.n.keeper.Change(ctx, d, req)
@@ -94,6 +97,29 @@ func (n *node) openAuthority(context.Context) (err error) {
 		return optionError("--tls-node-name", "%v", err)
 	}
 	return nil
+}
+
+// checkFounder returns an error if a cluster that this node creates could not tell its nodes from its users.
+func (o Options) checkFounder() error {
+	if o.Insecure || o.TLSNodeName != "" {
+		return nil
+	}
+	return optionError("--tls-node-name", "a new cluster enforces permissions, so give a DNS name that the certificates "+
+		"of all nodes contain and no others, or use certificates from locus cert")
+}
+
+// beginPermissions saves the policy of a new cluster, before the node serves anybody.
+//
+// Crash: the directory is not complete yet, so no cluster exists without the policy.
+func (n *node) beginPermissions() error {
+	if err := n.o.checkFounder(); err != nil || n.o.Insecure {
+		return err
+	}
+	first, err := policy.First(n.o.TLSNodeName)
+	if err != nil {
+		return err
+	}
+	return n.authority.Begin(first)
 }
 
 // clusterTime is the time by which tokens expire.

@@ -91,6 +91,7 @@ func (n *node) awaitInit() (service *founding.Service, stop func()) {
 	}
 	pool := rpc.NewPool(n.o.dialOptions(n.creds)...)
 	service = founding.New(n.address, n.o.Join, pool, listen)
+	service.Unfit = n.o.checkFounder()
 	guard := &rpc.Guard{TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName}
 	s := grpc.NewServer(append(rpc.ServerOptions(n.creds.server),
 		// Clients have to reconnect, so that a load balancer can give them a node that has a cluster.

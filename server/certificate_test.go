@@ -33,7 +33,7 @@ func TestRenewedCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		ca := newAuthority(t, dir, "ca")
-		files := ca.issue(t, dir, "node", serial(10))
+		files := ca.issue(t, dir, "node", serial(10), likeLocusCert)
 		n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), files))
 		pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 		require.NoError(t, err)
@@ -47,7 +47,7 @@ func TestRenewedCertificate(t *testing.T) {
 		}
 		require.EqualValues(t, 10, shown())
 
-		next := ca.issue(t, dir, "next", serial(11))
+		next := ca.issue(t, dir, "next", serial(11), likeLocusCert)
 		require.NoError(t, os.Rename(next.Cert, files.Cert))
 		eventually(t, "the node looks at the files", func() bool { return shown() == 10 && n.creds.own.ReloadFailed() })
 		require.NoError(t, os.Rename(next.Key, files.Key))
@@ -85,7 +85,7 @@ func TestEndingCertificatesAreTold(t *testing.T) {
 		dir := t.TempDir()
 		ca := newAuthority(t, dir, "ca") // lives for two hours, of which one is left
 		files := ca.issue(t, dir, "node", expiring(time.Now().Add(10*time.Minute)))
-		n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), files))
+		n := startNode(t, withoutPermissions(t, secureOptions(t, filepath.Join(dir, "n"), files)))
 		db, err := client.Open(simnet.Context(t), client.Options{Addrs: []string{n.Addr()}, TLS: clientTLS(t, files)})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = db.Close() })

@@ -13,22 +13,23 @@ import (
 	"github.com/locuskv/locus/server/web"
 )
 
-// serveDashboard adds the paths of the dashboard, each behind guard. The page reads records through the HTTP API.
-func serveDashboard(mux *http.ServeMux, n *node, guard func(http.Handler) http.Handler) {
-	mux.Handle("GET /{$}", guard(n.page))
-	mux.Handle("GET /cluster.json", guard(n.page))
-	mux.Handle("GET /history.json", guard(web.History(newHistoryCollector(n).Collect)))
-	mux.Handle("GET /app.json", guard(web.Apps(func(r *http.Request) (*client.DB, func(), error) {
+// serveDashboard adds the paths of the dashboard. The page reads records through the HTTP API.
+// REQUIRES: mux is behind Door.Guard.
+func serveDashboard(mux *http.ServeMux, n *node) {
+	mux.Handle("GET /{$}", n.page)
+	mux.Handle("GET /cluster.json", n.page)
+	mux.Handle("GET /history.json", web.History(newHistoryCollector(n).Collect))
+	mux.Handle("GET /app.json", web.Apps(func(r *http.Request) (*client.DB, func(), error) {
 		return n.doorClient.Acquire(r.Context(), httpdoor.CallerOf(r))
-	})))
-	mux.Handle("GET /readable.json", guard(web.Readable(func(r *http.Request) (client.Identity, error) {
+	}))
+	mux.Handle("GET /readable.json", web.Readable(func(r *http.Request) (client.Identity, error) {
 		db, release, err := n.doorClient.Acquire(r.Context(), httpdoor.CallerOf(r))
 		if err != nil {
 			return client.Identity{}, err
 		}
 		defer release()
 		return db.Auth().WhoAmI(r.Context())
-	})))
+	}))
 }
 
 func newHistoryCollector(n *node) *history.Collector {

@@ -71,7 +71,7 @@ func TestFrontendPermissions(t *testing.T) {
 			udf.View("live", func(context.Context, txn.Reader, any) (struct{}, error) { return struct{}{}, nil }, udf.Keyspaces("default")),
 			udf.Map("sizes", func(_ context.Context, _ any, b udf.Batch, emit func(int) error) error { return emit(b.Len()) }))
 		require.NoError(t, err)
-		f.node = startNode(t, o)
+		f.node = startNode(t, withoutPermissions(t, o))
 		eventually(t, "it is ready", func() bool { return f.unready() == "" })
 		f.db, err = client.Open(simnet.Context(t), client.Options{Addrs: []string{f.Addr()}, TLSFiles: client.TLSFiles(f.root)})
 		require.NoError(t, err)

@@ -46,8 +46,6 @@ func withLocalDoor(t *testing.T, test func(*testing.T, *localDoor)) {
 		d.root, err = client.Open(simnet.Context(t), client.Options{Addrs: []string{d.Addr()}, TLSFiles: root})
 		require.NoError(t, err)
 		defer d.root.Close()
-		_, err = d.root.Auth().Enable(ctx, "root")
-		require.NoError(t, err)
 		_, err = d.root.Auth().CreateUser(ctx, "ann",
 			annsGrant(client.PermissionRead, ""), annsGrant(client.PermissionWrite, ""),
 			annsGrant(client.PermissionExecute, "count"), annsGrant(client.PermissionExecute, "endless"))

@@ -52,7 +52,7 @@ func TestLoopbackWithTLSNeedsToken(t *testing.T) {
 		ca := newAuthority(t, files, "ca")
 		o := secureOptions(t, t.TempDir(), ca.issue(t, files, "node", alsoNamed("node.test")))
 		o.TLSNodeName = "node.test"
-		n := startNode(t, o)
+		n := startNode(t, withoutPermissions(t, o))
 		eventually(t, "it knows that permissions are off", func() bool {
 			code, _ := request(t, n, http.MethodGet, "/", "")
 			return n.unready() == "" && code != http.StatusServiceUnavailable
@@ -73,8 +73,10 @@ func TestLoopbackWithTLSNeedsToken(t *testing.T) {
 				require.Equal(t, status, resp.StatusCode, "%s: %s", path, body)
 				require.Contains(t, string(body), says, path)
 			}
-			code, _ := request(t, n, http.MethodGet, "/metrics", "")
-			require.Equal(t, http.StatusOK, code)
+		}
+		for path, want := range map[string]int{"/metrics": 200, "/debug/pprof/heap": 200, "/debug/pprof/cmdline": 404} {
+			code, _ := fetch(t, n, path)
+			require.Equal(t, want, code, path)
 		}
 		expect("", http.StatusForbidden, "locus auth enable")
 		expect("any", http.StatusForbidden, "locus auth enable")
@@ -87,6 +89,8 @@ func TestLoopbackWithTLSNeedsToken(t *testing.T) {
 		require.NoError(t, err)
 		token, err := db.Auth().CreateToken(t.Context(), "root", 0)
 		require.NoError(t, err)
+		code, _ := fetch(t, n, "/metrics")
+		require.Equal(t, http.StatusUnauthorized, code)
 		expect("", http.StatusUnauthorized, "a token")
 		expect("wrong", http.StatusUnauthorized, "not valid")
 		expect("for:726f6f74", http.StatusUnauthorized, "not valid")

@@ -64,7 +64,7 @@ func TestHTTPForOtherMachines(t *testing.T) {
 		server := ca.issue(t, dir, "server", func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] })
 		eve := newAuthority(t, dir, "other").issue(t, dir, "eve", clientOnly)
 		var log lockedBuffer
-		o := secureOptions(t, filepath.Join(dir, "n"), node)
+		o := withoutPermissions(t, secureOptions(t, filepath.Join(dir, "n"), node))
 		o.exposedHTTP, o.Logger = true, slog.New(slog.NewTextHandler(&log, nil))
 		n := startNode(t, o)
 		eventually(t, "it is ready", func() bool { return n.unready() == "" })

@@ -109,6 +109,9 @@ func (n *node) identify(ctx context.Context) error {
 
 // bootstrap begins a cluster.
 func (n *node) bootstrap() error {
+	if err := n.beginPermissions(); err != nil {
+		return err
+	}
 	n.ident = raftstore.Ident{ClusterID: uuid.NewString(), NodeID: uuid.NewString(), StoreID: firstStore}
 	if err := n.beginAt(&locuspb.ClusterVersion{Number: uint32(n.o.supports)}); err != nil {
 		return err

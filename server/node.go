@@ -178,6 +178,7 @@ func start(ctx context.Context, o Options) (*node, error) {
 	if err != nil {
 		return nil, err // before any data is touched
 	}
+	o.TLSNodeName = creds.own.NodeName()
 	n := &node{o: o, started: o.machine.Now(), creds: creds, cmap: &clustermap.Map{}}
 	if host, ok := o.machine.(interface{ DelaySync() }); ok {
 		n.speed.Fault = host.DelaySync

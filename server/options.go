@@ -85,8 +85,8 @@ type Options struct {
 	// missing or stale when the node starts, as that of a new pod is. Default: the address of Advertise.
 	GossipAdvertise string
 	// HTTPListen is the host:port of health checks, metrics, profiles, data (package doors/http) and the dashboard. On
-	// loopback it takes no TLS, and data and the dashboard need Insecure or a token. Elsewhere, which Insecure forbids, it
-	// serves all of this with TLS, and asks for a certificate or a token except for health checks. Default: 127.0.0.1,
+	// loopback it takes no TLS. Elsewhere, which Insecure forbids, it does. With permissions, all but the health checks
+	// needs a token or a certificate. Default: 127.0.0.1,
 	// Listen's port plus 20000, or minus 20000 where that is past 65535.
 	HTTPListen string
 	// exposedHTTP takes HTTPListen for an address that other machines can reach, in tests.
@@ -111,12 +111,12 @@ type Options struct {
 	// Expose lets a single Insecure node in a container accept gRPC connections from outside. Anyone who can reach the
 	// port has full access. Listen then defaults to 0.0.0.0:7400, and all other addresses stay on loopback.
 	Expose bool
-	// TLS files (PEM). Required without Insecure.
+	// TLS files (PEM). Required without Insecure. A new cluster with TLS enforces permissions, and its administrator is
+	// the client certificate with the common name "root".
 	TLS TLSFiles
-	// TLSNodeName is a DNS name that the certificate of every node must be valid for, besides its host. Without it,
-	// whoever has a certificate that names a host and allows serverAuth can act as a node. Set it if clients have such
-	// certificates: first give all nodes certificates with the name, then set it, one node after another. Users and
-	// permissions require it. Default: none.
+	// TLSNodeName is a DNS name that the certificate of every node must be valid for, besides its host, and that
+	// no other certificate has. Permissions require it, and so does a new cluster with TLS.
+	// Default: "node.locus.internal", if this node's certificate has that name.
 	TLSNodeName string
 	// AuditLog is the file to which the node appends its audit log: administrative actions and refusals, as JSON lines.
 	// Default: none.

@@ -68,7 +68,7 @@ func TestRedisWithTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		files := t.TempDir()
 		ca := newAuthority(t, files, "ca")
-		o := secureOptions(t, t.TempDir(), ca.issue(t, files, "node"))
+		o := withoutPermissions(t, secureOptions(t, t.TempDir(), ca.issue(t, files, "node")))
 		o.RedisListen = "127.0.0.1:0"
 		n := startNode(t, o)
 		config := &tls.Config{RootCAs: x509.NewCertPool()}

@@ -5,6 +5,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"net"
@@ -64,8 +65,9 @@ func TestAuthorityReplacedUnderLoad(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(both, append(a, b...), 0o600))
 
-		oldNode, oldAlice := old.issue(t, dir, "old-node"), old.issue(t, dir, "old-alice", clientOnly, nameless)
-		atNodes, atClients := newSecret(t, secretFiles(old.file, oldNode)), newSecret(t, secretFiles(old.file, oldAlice))
+		asRoot := func(c *x509.Certificate) { c.Subject.CommonName = "root" }
+		oldNode, oldRoot := old.issue(t, dir, "old-node", likeLocusCert), old.issue(t, dir, "old-root", clientOnly, nameless, asRoot)
+		atNodes, atClients := newSecret(t, secretFiles(old.file, oldNode)), newSecret(t, secretFiles(old.file, oldRoot))
 		var nodes []*node
 		for i := range 3 {
 			var join []string
@@ -121,10 +123,10 @@ func TestAuthorityReplacedUnderLoad(t *testing.T) {
 		load.Go(func() { work("long", false) })
 		load.Go(func() { work("short", true) })
 		// step replaces files and waits until all nodes use them and connections that were opened since have served.
-		step := func(ca string, node, alice TLSFiles, trusted int) {
+		step := func(ca string, node, root TLSFiles, trusted int) {
 			t.Helper()
 			atNodes.replace(secretFiles(ca, node))
-			atClients.replace(secretFiles(ca, alice))
+			atClients.replace(secretFiles(ca, root))
 			want, err := os.ReadFile(node.Cert)
 			require.NoError(t, err)
 			eventually(t, "all nodes use the new files", func() bool {
@@ -143,10 +145,10 @@ func TestAuthorityReplacedUnderLoad(t *testing.T) {
 			before := requests.Load()
 			eventually(t, "requests go on", func() bool { return t.Failed() || requests.Load() > before+20 })
 		}
-		step(both, oldNode, oldAlice, 2)
-		newNode, newAlice := next.issue(t, dir, "new-node"), next.issue(t, dir, "new-alice", clientOnly, nameless)
-		step(both, newNode, newAlice, 2)
-		step(next.file, newNode, newAlice, 1)
+		step(both, oldNode, oldRoot, 2)
+		newNode, newRoot := next.issue(t, dir, "new-node", likeLocusCert), next.issue(t, dir, "new-root", clientOnly, nameless, asRoot)
+		step(both, newNode, newRoot, 2)
+		step(next.file, newNode, newRoot, 1)
 		close(stop)
 		load.Wait()
 	})

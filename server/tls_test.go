@@ -30,6 +30,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/tlsfiles"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/testutil/simnet"
@@ -115,11 +116,20 @@ func alsoNamed(name string) func(*x509.Certificate) {
 	return func(c *x509.Certificate) { c.DNSNames = []string{name} }
 }
 
+// likeLocusCert gives a node's certificate the name that identifies nodes by default.
+var likeLocusCert = alsoNamed(tlsfiles.NodeName)
+
 // secureOptions are the options of a node with a certificate.
 func secureOptions(t *testing.T, dir string, files TLSFiles, join ...string) Options {
 	o := testOptions(t, dir, join...)
 	o.Insecure, o.TLS = false, files
 	o.GossipKey = base64.StdEncoding.EncodeToString(make([]byte, 32))
+	return o
+}
+
+// withoutPermissions creates the cluster of a node without TLS, so that its permissions are off when it starts with o.
+func withoutPermissions(t *testing.T, o Options) Options {
+	stopNode(t, startNode(t, testOptions(t, o.Data)))
 	return o
 }
 
@@ -168,7 +178,7 @@ func TestHeaderMakesNoNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		ca := newAuthority(t, dir, "ca")
-		n := startNode(t, secureOptions(t, filepath.Join(dir, "n"), ca.issue(t, dir, "node")))
+		n := startNode(t, withoutPermissions(t, secureOptions(t, filepath.Join(dir, "n"), ca.issue(t, dir, "node"))))
 		eventually(t, "it is ready", func() bool { return n.unready() == "" })
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
@@ -250,7 +260,7 @@ func keyOf(req *locuspb.Request) []byte {
 func TestNodeName(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const name = "node.locus.internal"
+		const name = "node.test"
 		dir := t.TempDir()
 		ca := newAuthority(t, dir, "ca")
 		var log lockedBuffer
@@ -260,7 +270,7 @@ func TestNodeName(t *testing.T) {
 			return o
 		}
 		// All nodes have the name before the first of them requires it.
-		a := startNode(t, secure("a", ca.issue(t, dir, "cert-a", alsoNamed(name))))
+		a := startNode(t, withoutPermissions(t, secure("a", ca.issue(t, dir, "cert-a", alsoNamed(name)))))
 		o := secure("b", ca.issue(t, dir, "cert-b", alsoNamed(name)), a.Addr())
 		o.TLSNodeName = name
 		b := startNode(t, o)
@@ -329,7 +339,7 @@ func TestTLS(t *testing.T) {
 		dir := t.TempDir()
 		ca := newAuthority(t, dir, "ca")
 		secure := func(name string, join ...string) Options {
-			return secureOptions(t, filepath.Join(dir, name), ca.issue(t, dir, "cert-"+name), join...)
+			return secureOptions(t, filepath.Join(dir, name), ca.issue(t, dir, "cert-"+name, likeLocusCert), join...)
 		}
 		a := startNode(t, secure("a"))
 		b := startNode(t, secure("b", a.Addr()))
@@ -363,7 +373,7 @@ func TestTLS(t *testing.T) {
 			require.NoError(t, err)
 			return []tls.Certificate{c}
 		}
-		mine := certificate(ca.issue(t, dir, "client"))
+		mine := certificate(ca.issue(t, dir, "root"))
 		stranger := certificate(newAuthority(t, dir, "other-ca").issue(t, dir, "stranger"))
 		require.NoError(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool, Certificates: mine})))
 		require.Error(t, status(credentials.NewTLS(&tls.Config{RootCAs: pool})), "without a certificate")

@@ -41,15 +41,15 @@ services:
 
   n1:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7400 --http-listen 0.0.0.0:27400 --advertise 127.0.0.1:7400 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
+    command: start --data /data --listen 0.0.0.0:7400 --http-listen 0.0.0.0:27400 --advertise 127.0.0.1:7400 --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n1:/data", "certs:/certs:ro"]
   n2:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7401 --http-listen 0.0.0.0:27401 --advertise 127.0.0.1:7401 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
+    command: start --data /data --listen 0.0.0.0:7401 --http-listen 0.0.0.0:27401 --advertise 127.0.0.1:7401 --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n2:/data", "certs:/certs:ro"]
   n3:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7402 --http-listen 0.0.0.0:27402 --advertise 127.0.0.1:7402 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
+    command: start --data /data --listen 0.0.0.0:7402 --http-listen 0.0.0.0:27402 --advertise 127.0.0.1:7402 --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n3:/data", "certs:/certs:ro"]
 
   prometheus:

@@ -1,4 +1,4 @@
-# The nodes of compose.yaml serve HTTPS. After "locus auth enable", the certificate needs a user named prometheus.
+# The nodes of compose.yaml serve HTTPS. The certificate is that of the user prometheus: see ../README.md.
 global:
   scrape_interval: 15s
 rule_files:

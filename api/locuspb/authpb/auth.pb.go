@@ -308,6 +308,7 @@ type ChangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"` // random and the same in all attempts, so that a retry is not applied twice; not 0
 	Operations    []*Operation           `protobuf:"bytes,2,rep,name=operations,proto3" json:"operations,omitempty"`
+	Prepares      bool                   `protobuf:"varint,3,opt,name=prepares,proto3" json:"prepares,omitempty"` // the caller knows that the change is not enforced while permissions are off
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -354,6 +355,13 @@ func (x *ChangeRequest) GetOperations() []*Operation {
 		return x.Operations
 	}
 	return nil
+}
+
+func (x *ChangeRequest) GetPrepares() bool {
+	if x != nil {
+		return x.Prepares
+	}
+	return false
 }
 
 type ChangeResponse struct {
@@ -1042,12 +1050,13 @@ const file_locus_auth_v1_auth_proto_rawDesc = "" +
 	"\amonitor\x18\x05 \x01(\bR\amonitor\"`\n" +
 	"\x06Limits\x12.\n" +
 	"\x13requests_per_second\x18\x01 \x01(\x04R\x11requestsPerSecond\x12&\n" +
-	"\x0ffuel_per_second\x18\x02 \x01(\x04R\rfuelPerSecond\"Y\n" +
+	"\x0ffuel_per_second\x18\x02 \x01(\x04R\rfuelPerSecond\"u\n" +
 	"\rChangeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x128\n" +
 	"\n" +
 	"operations\x18\x02 \x03(\v2\x18.locus.auth.v1.OperationR\n" +
-	"operations\"t\n" +
+	"operations\x12\x1a\n" +
+	"\bprepares\x18\x03 \x01(\bR\bprepares\"t\n" +
 	"\x0eChangeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\apending\x18\x02 \x03(\x04R\apending\x12,\n" +

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/locuskv/locus/internal/base/tlsfiles"
 )
 
 // Authority is a certificate authority for a test's nodes and clients, whose certificates follow docs/operations/security.md.
@@ -39,8 +41,8 @@ func NewAuthority(t testing.TB) *Authority {
 func (a *Authority) Node(t testing.TB, ip string) []string {
 	t.Helper()
 	a.sign(t, "node-"+ip, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{net.ParseIP(ip)}, KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{net.ParseIP(ip)}, DNSNames: []string{tlsfiles.NodeName},
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 	return a.environment("node-" + ip)
 }

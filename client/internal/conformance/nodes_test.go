@@ -44,7 +44,7 @@ func startNodes(t *testing.T) *nodes {
 		_, err := n.Command(t.Context(), append(strings.Fields("cert "+args), "--dir", n.certs)...)
 		require.NoError(t, err)
 	}
-	n.SetArgs(append(n.tlsFlags("node-127.0.0.1"), "--insecure=false", "--tls-node-name", "node.locus.internal")...)
+	n.SetArgs(append(n.tlsFlags("node-127.0.0.1"), "--insecure=false")...)
 	require.NoError(t, n.Start(t.Context(), 3))
 	n.awaitReplicas(t)
 	shop := filepath.Join(t.TempDir(), "shop.wasm")
@@ -55,7 +55,7 @@ func startNodes(t *testing.T) *nodes {
 	require.NoError(t, os.WriteFile(spread, appguest.Module(spreadApp,
 		`insert=[{"op": "table.insert", "table": ":rows", "record": $}]`), 0o600))
 	for _, command := range []string{
-		"auth enable --admin root", "user create reader", "grant read -k * --to reader", "keyspace create mirror",
+		"user create reader", "grant read -k * --to reader", "keyspace create mirror",
 		"fn register fieldsum ../../../examples/guests/c/fieldsum.wasm", "fn register mirror ../../../udf/wasm/testdata/tickets_c.wasm",
 		"fn register " + goguest.File(t, "client/internal/conformance/testdata/balance"), "deploy --app shop " + shop,
 		"deploy --app spread " + spread,

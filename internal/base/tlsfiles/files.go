@@ -17,6 +17,9 @@ import (
 	"time"
 )
 
+// NodeName is the DNS name that "locus cert" puts in the certificates of all nodes, and the default of --tls-node-name.
+const NodeName = "node.locus.internal"
+
 // Paths name PEM files: the authorities whose certificates are trusted, and an own certificate with its key. A file may
 // be missing from the list: without CA the system's authorities are trusted, and without Cert and Key no certificate is
 // shown.

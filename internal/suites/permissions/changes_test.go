@@ -303,7 +303,6 @@ func TestAuditLog(t *testing.T) {
 			events = append(events, e)
 		}
 		require.Subset(t, events, []auditEvent{
-			{User: "root", Action: "Change", Object: `enable permissions with the administrator "root"`, Outcome: "succeeded"},
 			{User: "root", Action: "CreateKeyspace", Keyspace: ks, Outcome: "started"},
 			{User: "root", Action: "CreateKeyspace", Keyspace: ks, Outcome: "succeeded"},
 			{User: "root", Action: "Change", Object: `create user "alice"; grant read on prefix "a/" of keyspace "` + ks + `" to "alice"`, Outcome: "succeeded"},

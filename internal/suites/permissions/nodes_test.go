@@ -85,7 +85,7 @@ func TestU6EveryNodeNeedsTheNodeName(t *testing.T) {
 			o.Join, o.TLSNodeName = []string{first.Addr()}, name
 			return o
 		}
-		_, err := server.Start(elsewhere, joiner(""))
+		_, err := server.Start(elsewhere, joiner("localhost"))
 		require.ErrorContains(t, err, "--tls-node-name")
 
 		o := joiner(first.Options.TLSNodeName)
@@ -93,7 +93,7 @@ func TestU6EveryNodeNeedsTheNodeName(t *testing.T) {
 		require.NoError(t, err)
 		require.ErrorIs(t, connect(ctx, c, second.Addr(), "locus_0"), client.ErrPermission)
 		require.NoError(t, second.Stop(ctx))
-		o.TLSNodeName = ""
+		o.TLSNodeName = "localhost"
 		_, err = server.Start(elsewhere, o)
 		require.ErrorContains(t, err, "--tls-node-name")
 
@@ -106,7 +106,7 @@ func TestU6EveryNodeNeedsTheNodeName(t *testing.T) {
 			require.Empty(e, done.Pending)
 		}, patience, poll)
 		require.NoError(t, second.Stop(ctx))
-		o.TLSNodeName = ""
+		o.TLSNodeName = "localhost"
 		second, err = server.Start(elsewhere, o)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, second.Stop(context.Background())) }()

@@ -129,7 +129,7 @@ func (a *Authority) Apply(encoded []byte) (saved bool, err error) {
 	return a.durable.Load() != p && a.save(p), p.CheckNode(a.NodeName)
 }
 
-// Begin is Apply for a node that joins a cluster, and must not exist without the cluster's policy.
+// Begin is Apply for a node that joins or creates a cluster, and must not exist without the cluster's policy.
 func (a *Authority) Begin(encoded []byte) error {
 	if _, err := a.Apply(encoded); err != nil {
 		return err

@@ -151,7 +151,9 @@ func (c *Caller) resolve(p *policy.Policy) *standing {
 	case c.shown.Certificate == nil || c.delegated && c.name == "":
 		return refuse("a token or a client certificate is required")
 	case p.User(c.name) == nil:
-		return refuse("%s", strings.TrimPrefix((&api.UserNotFoundError{Name: c.name}).Error(), "locus: "))
+		missing := strings.TrimPrefix((&api.UserNotFoundError{Name: c.name}).Error(), "locus: ")
+		return refuse("%s (the administrator of a new cluster has the certificate of: locus cert create-client %s)",
+			missing, policy.FirstAdmin)
 	case c.delegated && c.monitors:
 		s.user = p.User(c.name).Monitoring()
 	case c.delegated:

@@ -119,7 +119,7 @@ func (k *Keeper) Change(ctx context.Context, d Driver, req *authpb.ChangeRequest
 		return nil, err
 	}
 	var unready error
-	if slices.ContainsFunc(req.Operations, func(op *authpb.Operation) bool { return op.GetEnable() != nil }) {
+	if policy.Enables(req) {
 		unready = k.checkMembers(ctx, d)
 	}
 	var next *policy.Policy
@@ -181,7 +181,8 @@ func (k *Keeper) withRecords(ctx context.Context, term *locuspb.Condition, f fun
 // unnoticed.
 //
 // Rule U14: The stored policy is never older than the driver's own copy.
-// If the recovery of a lost majority has rolled the records back, read replaces them with this node's own copy.
+// If the recovery of a lost majority has rolled the records back, read replaces them with this node's own copy. The first
+// policy of a new cluster reaches the records in the same way.
 //
 // Without it: "locus recover" rolls the system range back, and the next change sends a removed user to all nodes.
 //

@@ -289,6 +289,14 @@ func (s secured) testLockOut(t *testing.T) {
 	stranger := s.withCertificate(t, "stranger")
 	succeeds(t, s.root, "auth disable")
 	locus(t, stranger, "auth", "status").is(t, "permissions are disabled\n")
+	succeeds(t, s.root, "user create prepared")
+	for _, line := range []string{
+		"grant read -k shop --to prepared", "revoke read -k shop --from prepared",
+		"user limit prepared --requests 5", "user remove prepared",
+	} {
+		locus(t, s.root, strings.Fields(line)...).fails(t, "--prepare")
+		succeeds(t, s.root, line+" --prepare")
+	}
 	require.Contains(t, succeeds(t, stranger, "auth enable --admin root").err, "locked out")
 	require.Equal(t, cli.StatusDenied, locus(t, stranger, "status").code)
 	require.Empty(t, succeeds(t, s.root, "auth enable --admin root").err)

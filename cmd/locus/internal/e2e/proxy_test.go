@@ -58,7 +58,7 @@ func TestBehindProxy(t *testing.T) {
 		require.Zero(t, a.code, a.err)
 	}
 	cert("create-ca")
-	cert("create-client", "ops")
+	cert("create-client", "root")
 	nodeTLS := func(node int) []string {
 		name := file(fmt.Sprint("node-10.0.0.", node))
 		return []string{"--tls-ca", file("ca.pem"), "--tls-cert", name + ".pem", "--tls-key", name + ".key"}
@@ -79,7 +79,7 @@ func TestBehindProxy(t *testing.T) {
 	require.NoError(t, err)
 	defer silent.Close()
 
-	outside.tls = client.TLSFiles{CA: file("ca.pem"), Cert: file("client-ops.pem"), Key: file("client-ops.key")}
+	outside.tls = client.TLSFiles{CA: file("ca.pem"), Cert: file("client-root.pem"), Key: file("client-root.key")}
 	env := []string{"LOCUS_ADDR=" + proxy, "LOCUS_TLS_CA=" + outside.tls.CA, "LOCUS_TLS_CERT=" + outside.tls.Cert, "LOCUS_TLS_KEY=" + outside.tls.Key}
 	command := func(line string) string { return locusIn(t, outside.network, env, strings.Fields(line)...) }
 	proxyTo(1)

@@ -22,13 +22,13 @@ func TestReleasedNodes(t *testing.T) {
 	t.Parallel()
 	released, ca := clustertest.Released(t), clustertest.NewAuthority(t)
 	certificate, client := ca.Node(t, "127.0.0.1"), environment(ca.Client(t, "alice"))
-	start := func(binary, data, join string) *process {
+	start := func(binary, data, join string, more ...string) *process {
 		args := []string{"start", "--output", "json", "--listen", "127.0.0.1:0", "--data", data,
 			"--gossip-key", base64.StdEncoding.EncodeToString(make([]byte, 32))}
 		if join != "" {
 			args = append(args, "--join", join)
 		}
-		return spawnIn(t, nil, binary, certificate, args...)
+		return spawnIn(t, nil, binary, certificate, append(args, more...)...)
 	}
 	dir, address := t.TempDir(), ""
 	var addresses []string
@@ -46,7 +46,7 @@ func TestReleasedNodes(t *testing.T) {
 		locus(t, client, "get", "k").is(t, a+"\n")
 	}
 	begun := start("", filepath.Join(dir, "new"), "").serves(t).Address
-	refused := start(released, filepath.Join(dir, "late"), begun)
+	refused := start(released, filepath.Join(dir, "late"), begun, "--tls-node-name", "node.locus.internal")
 	require.NotZero(t, refused.ends(t))
 	require.Contains(t, refused.err.String(), fmt.Sprint("does not support cluster version ", clusterversion.Supported))
 }

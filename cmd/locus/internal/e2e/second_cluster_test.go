@@ -39,7 +39,7 @@ type isolatedCluster struct {
 func newIsolatedCluster(t *testing.T) *isolatedCluster {
 	t.Helper()
 	o := &isolatedCluster{t: t, network: clustertest.NewNetwork(t), ca: clustertest.NewAuthority(t), dir: t.TempDir()}
-	env := environment(o.ca.Client(t, "alice"))
+	env := environment(o.ca.Client(t, "root"))
 	var s cli.Env
 	s.TLS.CA = env["LOCUS_TLS_CA"]
 	s.TLS.Cert = env["LOCUS_TLS_CERT"]

@@ -23,8 +23,11 @@ import (
 func TestSecurityPage(t *testing.T) {
 	t.Parallel()
 	testflag.Program(t, "curl")
-	out := runPage(t, "security.md", "until locus status | grep '3 live, 0 suspect, 0 dead'; do sleep 0.1; done\ncat t0.audit\n")
-	require.Equal(t, 2, strings.Count(out, "\nhello"), "from the command line and by HTTP: %s", out)
+	first, _, _ := strings.Cut(readPage(t, "docs/operations/security.md"), "\n## ")
+	require.LessOrEqual(t, strings.Count(shellBlocks(first), "\n"), 5, "commands that start a secure node")
+
+	out := runPage(t, "security.md", "locus status --wait\ncat node.audit\n")
+	require.Equal(t, 2, strings.Count(out, "\npaid"), "from the command line and by HTTP: %s", out)
 	require.Contains(t, out, "\npaid\nrefused with status 7\n")
 	require.Regexp(t, `user +rescue\n(.*\n)+grant +admin on the cluster\n`, out)
 	require.Contains(t, out, `"object":"create user \"web\"","outcome":"succeeded"`)
@@ -57,11 +60,11 @@ func runScript(t *testing.T, shellName, dir, script string) string {
 	return out.String()
 }
 
-// flags are added to the commands of the page: the free space of the machine does not matter, and the first node has the
-// --http-listen that the page speaks of.
+// flags are added to the commands of the page: the free space of the machine does not matter, and the secure node has the
+// --http-listen and --audit-log that the page speaks of.
 const flags = `locus() {
 	case "$*" in
-	"start --data t0 "*) command locus "$@" --min-free-bytes 1 --http-listen 0.0.0.0:27400 ;;
+	"start --tls-ca "*) command locus "$@" --min-free-bytes 1 --http-listen 0.0.0.0:27400 --audit-log node.audit ;;
 	start*) command locus "$@" --min-free-bytes 1 ;;
 	*) command locus "$@" ;;
 	esac

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -22,7 +23,8 @@ type Certificate struct {
 }
 
 // Open loads the certificate of the node that others reach at host. It fails with a *tlsfiles.Error or a
-// *NameError if other nodes would reject the certificate.
+// *NameError if other nodes would reject the certificate. An empty nodeName stands for tlsfiles.NodeName, if the
+// certificate has that name.
 func Open(paths tlsfiles.Paths, host, nodeName string, log *slog.Logger) (*Certificate, error) {
 	c := &Certificate{file: paths.Cert, nodeName: nodeName}
 	files, err := tlsfiles.Open(paths, tlsfiles.Options{
@@ -39,8 +41,22 @@ func Open(paths tlsfiles.Paths, host, nodeName string, log *slog.Logger) (*Certi
 			log.Info("changed certificate files are in use", "file", paths.Cert)
 		},
 	})
+	if err != nil {
+		return nil, err
+	}
 	c.Files = files
-	return c, err
+	if nodeName == "" && slices.Contains(c.leaf().DNSNames, tlsfiles.NodeName) {
+		c.nodeName = tlsfiles.NodeName
+	}
+	return c, nil
+}
+
+// NodeName returns the DNS name that identifies nodes; empty if there is none, and without TLS.
+func (c *Certificate) NodeName() string {
+	if c == nil {
+		return ""
+	}
+	return c.nodeName
 }
 
 // NameError reports that the certificate lacks the name that identifies nodes.

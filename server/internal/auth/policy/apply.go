@@ -57,6 +57,25 @@ func Needs(req *authpb.ChangeRequest) version.Number {
 	return needs
 }
 
+// CheckEnforced refuses a request that seems to restrict a user while permissions are off, unless the request says that
+// it prepares them, or enables them itself. p may be nil.
+func CheckEnforced(p *Policy, req *authpb.ChangeRequest) error {
+	if p == nil || p.Enabled() || req.Prepares || Enables(req) || !slices.ContainsFunc(req.Operations, restricts) {
+		return nil
+	}
+	return invalid(`permissions are off, so every client has full access and this change would not be enforced: ` +
+		`first run "locus auth enable", which needs TLS, or prepare that with --prepare (in Go, Auth.Preparing)`)
+}
+
+// Enables reports whether a request turns permissions on.
+func Enables(req *authpb.ChangeRequest) bool {
+	return slices.ContainsFunc(req.Operations, func(op *authpb.Operation) bool { return op.GetEnable() != nil })
+}
+
+func restricts(op *authpb.Operation) bool {
+	return op.GetGrant() != nil || op.GetRevoke() != nil || op.GetRemoveUser() != nil || proto.Size(op.GetSetLimits()) > 0
+}
+
 // Apply returns the policy that results from a request, or p itself if it has the request already. nodeName is the
 // --tls-node-name that all nodes have, and limit is the result of MaxBytes.
 func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp, nodeName string, limit int) (*Policy, error) {

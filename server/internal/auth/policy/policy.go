@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/authpb"
 )
 
@@ -28,7 +29,19 @@ type Token struct {
 	Public *authpb.Token
 }
 
-// Decode reads the stored form of a policy, and keeps b. No bytes are the policy of a new cluster.
+// FirstAdmin is the user who administers a new cluster with TLS.
+const FirstAdmin = "root"
+
+// First returns the stored form of the policy with which a cluster with TLS begins. Its revision is the earliest
+// timestamp, because no request is older than these permissions (rule U13).
+func First(nodeName string) ([]byte, error) {
+	admin := &authpb.User{Name: FirstAdmin, Grants: []*locuspb.Grant{api.GrantToProto(api.ClusterAdmin())}}
+	return proto.Marshal(&authpb.Policy{
+		Revision: 1, Enabled: true, FirstEnabled: 1, Users: []*authpb.User{admin}, NodeName: nodeName,
+	})
+}
+
+// Decode reads the stored form of a policy, and keeps b. No bytes are a policy without users, which is not enforced.
 func Decode(b []byte) (*Policy, error) {
 	m := new(authpb.Policy)
 	if err := proto.Unmarshal(b, m); err != nil {

@@ -35,6 +35,8 @@ type Service struct {
 	// Create delivers the requests to create the cluster. The goroutine that otherwise joins one takes at most one of
 	// them, so the node never does both. It replies with the cluster's id once that is durable.
 	Create chan chan<- string
+	// Unfit says why this node may join a cluster but not create one; nil if it may.
+	Unfit error
 
 	address   string
 	join      []string
@@ -83,6 +85,8 @@ func (s *Service) Init(ctx context.Context, req *accesspb.InitRequest) (*accessp
 		return nil, api.ToStatus(err)
 	case cluster != "":
 		return &accesspb.InitResponse{ClusterId: cluster}, nil
+	case s.Unfit != nil:
+		return nil, api.ToStatus(&api.InvalidArgumentError{Reason: s.Unfit.Error()})
 	case early:
 		return nil, api.ToStatus(&api.UnavailableError{Reason: "the node has just started, and listens for an existing cluster"})
 	}

@@ -29,7 +29,8 @@ func enable(env *cli.Env) *cobra.Command {
 		Use: "enable", Short: "Start enforcing permissions",
 		Long: "Start enforcing permissions, and make the user of --admin an administrator of the cluster. That user is created if\n" +
 			"necessary. A client certificate belongs to the user whose name is its common name, and other certificates stop working,\n" +
-			"so create the users and grants of your applications first. Every node must be up, with TLS and --tls-node-name.",
+			"so first create the users of your applications, and their grants with --prepare. Every node must be up, with TLS.\n" +
+			"For 65 minutes after the first time, users still share their request IDs, so that earlier retries are recognized.",
 		Example: "  locus auth enable --admin root", Args: cli.ExactArgs(0),
 	}
 	userFlag(env, c, &admin, "admin", "the user who administers the cluster, usually the name in your certificate")
@@ -137,6 +138,17 @@ func warnOfPending(env *cli.Env, change client.AuthChange) {
 
 func warn(env *cli.Env, format string, args ...any) {
 	fmt.Fprintf(env.Err, "warning: "+format+"\n", args...)
+}
+
+// prepareFlag adds --prepare to a command, and returns the function that gives it its methods.
+func prepareFlag(c *cobra.Command) func(*client.DB) client.Auth {
+	prepare := c.Flags().Bool("prepare", false, `allow the change while permissions are off, to prepare "locus auth enable"`)
+	return func(db *client.DB) client.Auth {
+		if *prepare {
+			return db.Auth().Preparing()
+		}
+		return db.Auth()
+	}
 }
 
 func required(flag, value string) error {

@@ -55,7 +55,7 @@ allows all but the internal ones; with --partition, only the calls that are conf
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		grants, err := f.grants(args)
 		return func(ctx context.Context, db *client.DB) error {
-			change, err := db.Auth().Grant(ctx, f.user, grants...)
+			change, err := f.auth(db).Grant(ctx, f.user, grants...)
 			if err != nil {
 				return err
 			}
@@ -78,19 +78,20 @@ func RevokeCommand(env *cli.Env) *cobra.Command {
 	f := newGrantFlags(env, c, "from", "the user who loses the permissions")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		grants, err := f.grants(args)
-		return func(ctx context.Context, db *client.DB) error { return revoke(ctx, env, db, f.user, grants) }, err
+		return func(ctx context.Context, db *client.DB) error { return revoke(ctx, f, db, grants) }, err
 	})
 	return c
 }
 
-func revoke(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) (failed error) {
+func revoke(ctx context.Context, f *grantFlags, db *client.DB, grants []client.Grant) (failed error) {
+	env, user := f.env, f.user
 	var revoked []client.Grant
 	var last client.AuthChange // a node that has confirmed the last change has the earlier ones too
 	// Administrators who revoke their own grant can't look afterwards. A failed lookup only costs the warnings.
 	before, _ := findUser(ctx, db, user)
 	defer warnOfRemaining(env, before, grants)
 	for _, g := range grants {
-		if change, err := db.Auth().Revoke(ctx, user, g); err != nil {
+		if change, err := f.auth(db).Revoke(ctx, user, g); err != nil {
 			failed = errors.Join(failed, err)
 		} else {
 			revoked, last = append(revoked, g), change
@@ -130,6 +131,7 @@ func givesPartOf(kept, g client.Grant) bool {
 type grantFlags struct {
 	env                              *cli.Env
 	cmd                              *cobra.Command
+	auth                             func(*client.DB) client.Auth
 	userFlag                         string
 	user, keyspace, prefix, argument string
 	table, partition, app, queue     string
@@ -137,7 +139,7 @@ type grantFlags struct {
 }
 
 func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFlags {
-	f := &grantFlags{env: env, cmd: c, userFlag: flag}
+	f := &grantFlags{env: env, cmd: c, auth: prepareFlag(c), userFlag: flag}
 	userFlag(env, c, &f.user, flag, usage)
 	// This hides the global -k, whose default would make a grant apply to a keyspace that nobody has named.
 	c.Flags().StringVarP(&f.keyspace, "keyspace", "k", "", "the keyspace, a pattern such as 'shop_*', or '*' for all; required except for monitor, and admin on the cluster")

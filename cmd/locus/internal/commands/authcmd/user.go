@@ -44,19 +44,21 @@ func userCreate(env *cli.Env) *cobra.Command {
 }
 
 func userRemove(env *cli.Env) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "remove NAME", Short: "Remove a user with its grants and tokens",
 		Long:    "Remove a user with its grants and tokens, and end its connections. The user's jobs go on, and the command names them.",
 		Example: "  locus user remove ann", Args: cli.ExactArgs(1),
-		RunE: env.WithDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
-			change, err := db.Auth().RemoveUser(ctx, name)
-			if err != nil {
-				return err
-			}
-			warnOfJobs(ctx, env, db, name)
-			return printChange(env, change, "removed user %q", name)
-		})),
 	}
+	auth := prepareFlag(c)
+	c.RunE = env.WithDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+		change, err := auth(db).RemoveUser(ctx, name)
+		if err != nil {
+			return err
+		}
+		warnOfJobs(ctx, env, db, name)
+		return printChange(env, change, "removed user %q", name)
+	}))
+	return c
 }
 
 // warnOfJobs names the unfinished jobs of a removed user.
@@ -120,6 +122,7 @@ func userLimit(env *cli.Env) *cobra.Command {
 	}
 	requests := c.Flags().Uint64("requests", 0, "requests per second on each node; 0: no limit")
 	fuel := c.Flags().Uint64("fuel", 0, "WebAssembly fuel per second on each node; 0: no limit")
+	auth := prepareFlag(c)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		if !c.Flags().Changed("requests") && !c.Flags().Changed("fuel") {
 			return nil, errors.New("--requests or --fuel is required")
@@ -137,7 +140,7 @@ func userLimit(env *cli.Env) *cobra.Command {
 					limits.RequestsPerSecond = u.Limits.RequestsPerSecond
 				}
 			}
-			change, err := db.Auth().SetLimits(ctx, args[0], limits)
+			change, err := auth(db).SetLimits(ctx, args[0], limits)
 			if err != nil {
 				return err
 			}

@@ -25,7 +25,7 @@ const (
 // CertCommand returns "locus cert".
 func CertCommand(env *cli.Env) *cobra.Command {
 	c := cli.CommandGroup("cert", "Create and inspect TLS certificates",
-		"  locus cert create-ca\n  locus cert create-node n1.example.com 10.0.0.1\n  locus cert create-client alice",
+		"  locus cert create-ca\n  locus cert create-node n1.example.com 10.0.0.1\n  locus cert create-client root",
 		certAuthority(env), certNode(env), certClient(env), certShow(env))
 	c.Long = `Create the certificates of a cluster that runs with TLS: first a CA, then one certificate for each node and client.
 Nodes and clients trust whatever the CA (certificate authority) has signed, so keep its key, ca.key, away from them.`
@@ -82,7 +82,7 @@ func certNode(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create-node HOST...", Short: "Create a node certificate",
 		Long: `Create a node certificate. It is valid for the names and IP addresses by which clients and other nodes reach it, and for
-localhost. It also has the name ` + certs.NodeName + `, for "locus start --tls-node-name".`,
+localhost. It also has the name ` + tlsfiles.NodeName + `, by which nodes recognize each other.`,
 		Example: "  locus cert create-node n1.example.com 10.0.0.1\n  locus cert create-node n1.example.com 10.0.0.1 --replace", Args: cobra.ArbitraryArgs,
 	}
 	c.RunE = func(_ *cobra.Command, args []string) error {
@@ -115,8 +115,9 @@ func certClient(env *cli.Env) *cobra.Command {
 	var f certFlags
 	c := &cobra.Command{
 		Use: "create-client NAME", Short: "Create a client certificate",
-		Long:    "Create a client certificate for a person, a service or a team. It is valid for client authentication only.",
-		Example: "  locus cert create-client alice", Args: cli.ExactArgs(1),
+		Long: `Create the client certificate of the user NAME. The user root administers a new cluster. Any other user needs
+"locus user create" and grants.`,
+		Example: "  locus cert create-client root", Args: cli.ExactArgs(1),
 	}
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if err := certs.CheckClient(args[0]); err != nil {

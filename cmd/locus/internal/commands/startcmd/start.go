@@ -47,13 +47,14 @@ func StartCommand(env *cli.Env) *cobra.Command {
 Without --join, a node with an empty directory creates a new cluster. On addresses other than loopback it first listens for
 3 s, and creates no cluster if an existing one still looks for a member at this node's address. With --join it asks the
 given nodes to add it. For a new cluster of several nodes, give all of them the same --join list, and run "locus init" once.
-A directory remembers its cluster, so the flags may stay the same at every start.
+A directory remembers its cluster, so the flags may stay the same at every start. A new cluster with TLS enforces
+permissions, and its administrator is the user root.
 
 SIGINT or SIGTERM, or closing its terminal, stops the node gracefully: it transfers its leases, and needs no recovery at
 the next start. A second signal ends it at once. Acknowledged writes are safe in both cases.`,
 		Example: "  locus start --insecure\n" +
 			"  locus start --insecure --data n2 --listen 127.0.0.1:7401 --join 127.0.0.1:7400\n" +
-			"  locus start --listen 10.0.0.5:7400 --join 10.0.0.4:7400 --tls-ca ca.pem --tls-cert n5.pem --tls-key n5.key --gossip-key KEY",
+			"  locus start --listen 10.0.0.5:7400 --join 10.0.0.4:7400 --tls-ca ca.pem --tls-cert n5.pem --tls-key n5.key",
 		Args: cli.ExactArgs(0),
 	}
 	f := c.Flags()
@@ -75,7 +76,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&o.Zone, "zone", "", "failure domain of this node, such as its rack or data center; once all nodes have one, replicas are spread over the zones")
 	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadAfter, "how long a node may be unresponsive before its replicas are rebuilt elsewhere; the same on all nodes")
 	f.DurationVar(&o.CheckPeriod, "check-period", server.DefaultCheckPeriod, "interval between consistency checks of a range's replicas; if negative, only \"locus range check\" runs them")
-	f.StringVar(&o.TLSNodeName, "tls-node-name", "", "DNS name that identifies node certificates; required if client certificates also contain host names")
+	f.StringVar(&o.TLSNodeName, "tls-node-name", "", "DNS name that only the certificates of nodes contain (default: node.locus.internal, if this node's has it)")
 	f.StringVar(&o.AuditLog, "audit-log", "", "append administrative actions and refusals to this `FILE`, as JSON lines (default: none)")
 	f.BoolVar(&o.NewCluster, "new-cluster", false, "create a new cluster immediately, without listening for an old cluster that this node may belong to; only for manual starts")
 	f.StringVar(&o.GossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in base64 (LOCUS_GOSSIP_KEY)")

@@ -23,9 +23,6 @@ import (
 	"github.com/locuskv/locus/internal/base/tlsfiles"
 )
 
-// NodeName is the DNS name that the certificates of all nodes have, for --tls-node-name.
-const NodeName = "node.locus.internal"
-
 // backdate is how long before its creation a certificate begins to be valid. Clocks may differ, and one that was set to
 // local time in place of UTC is up to 14 hours off. For a short-lived certificate it is a tenth of its life: warnings come
 // when a third of the time between its beginning and its end is left, which must not be so at once.
@@ -109,7 +106,7 @@ func (a *Authority) CreateNode(hosts Hosts, lifetime time.Duration, replace bool
 		missing = tlsfiles.Names(old[0])
 	}
 	made, err = a.create(name, lifetime, replace, &x509.Certificate{
-		Subject: pkix.Name{CommonName: hosts.first}, DNSNames: append(hosts.names, NodeName), IPAddresses: hosts.ips,
+		Subject: pkix.Name{CommonName: hosts.first}, DNSNames: append(hosts.names, tlsfiles.NodeName), IPAddresses: hosts.ips,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 	if err == nil {
