@@ -73,6 +73,10 @@ type AuthChange struct{ Pending []StoreID }
 type AuthPolicy struct {
 	Enabled bool
 	Users   []User // sorted by name
+	// Removed has the names of all users that were ever removed, unless RemovedUnknown is set. That is so if the cluster
+	// was created before version 22 or without TLS, or has removed more than 1,000 users.
+	Removed        []string
+	RemovedUnknown bool
 }
 
 // Identity says who a client is to the cluster.
@@ -195,6 +199,8 @@ func (a Auth) Policy(ctx context.Context) (AuthPolicy, error) {
 	})
 	p := AuthPolicy{Enabled: resp.GetPolicy().GetEnabled()}
 	p.Users = convert(resp.GetPolicy().GetUsers(), userOf)
+	p.Removed = resp.GetPolicy().GetRemoved().GetNames()
+	p.RemovedUnknown = resp.GetPolicy().GetRemoved() == nil && resp.GetPolicy().GetRevision() != 0
 	return p, err
 }
 

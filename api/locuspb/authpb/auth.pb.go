@@ -24,13 +24,15 @@ const (
 
 // Policy is the record secret/auth/policy of the system keyspace. Each node keeps a copy in its file AUTH.
 type Policy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // a timestamp that rises with each change; 0: there was none
-	Enabled       bool                   `protobuf:"varint,2,opt,name=enabled,proto3" json:"enabled,omitempty"`
-	FirstEnabled  uint64                 `protobuf:"varint,3,opt,name=first_enabled,json=firstEnabled,proto3" json:"first_enabled,omitempty"` // the revision that first set `enabled`; 0: none has
-	Users         []*User                `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`                                    // sorted by name
-	Requests      []uint64               `protobuf:"fixed64,5,rep,packed,name=requests,proto3" json:"requests,omitempty"`                     // ChangeRequest.id of the latest changes
-	NodeName      string                 `protobuf:"bytes,6,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`              // with `enabled`: the --tls-node-name that every node must have
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Revision     uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // a timestamp that rises with each change; 0: there was none
+	Enabled      bool                   `protobuf:"varint,2,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	FirstEnabled uint64                 `protobuf:"varint,3,opt,name=first_enabled,json=firstEnabled,proto3" json:"first_enabled,omitempty"` // the revision that first set `enabled`; 0: none has
+	Users        []*User                `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`                                    // sorted by name
+	Requests     []uint64               `protobuf:"fixed64,5,rep,packed,name=requests,proto3" json:"requests,omitempty"`                     // ChangeRequest.id of the latest changes
+	NodeName     string                 `protobuf:"bytes,6,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`              // with `enabled`: the --tls-node-name that every node must have
+	// removed is absent if the cluster was created before version 22 or without TLS, or has removed too many users.
+	Removed       *RemovedUsers `protobuf:"bytes,7,opt,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -107,6 +109,58 @@ func (x *Policy) GetNodeName() string {
 	return ""
 }
 
+func (x *Policy) GetRemoved() *RemovedUsers {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+// RemovedUsers has the name of every user that was ever removed, so that no restore creates such a user again.
+type RemovedUsers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovedUsers) Reset() {
+	*x = RemovedUsers{}
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovedUsers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovedUsers) ProtoMessage() {}
+
+func (x *RemovedUsers) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovedUsers.ProtoReflect.Descriptor instead.
+func (*RemovedUsers) Descriptor() ([]byte, []int) {
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RemovedUsers) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 type User struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -119,7 +173,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[1]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -131,7 +185,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[1]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -144,7 +198,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{1}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *User) GetName() string {
@@ -188,7 +242,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[2]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -200,7 +254,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[2]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -213,7 +267,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{2}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Token) GetId() string {
@@ -262,7 +316,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[3]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -274,7 +328,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[3]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -287,7 +341,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{3}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Limits) GetRequestsPerSecond() uint64 {
@@ -315,7 +369,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[4]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -327,7 +381,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[4]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -340,7 +394,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{4}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangeRequest) GetId() uint64 {
@@ -375,7 +429,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[5]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +441,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[5]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +454,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{5}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ChangeResponse) GetRevision() uint64 {
@@ -446,7 +500,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[6]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +512,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[6]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +525,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{6}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Operation) GetUser() string {
@@ -651,7 +705,7 @@ type CreateUser struct {
 
 func (x *CreateUser) Reset() {
 	*x = CreateUser{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[7]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +717,7 @@ func (x *CreateUser) String() string {
 func (*CreateUser) ProtoMessage() {}
 
 func (x *CreateUser) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[7]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +730,7 @@ func (x *CreateUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUser.ProtoReflect.Descriptor instead.
 func (*CreateUser) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{7}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateUser) GetIfMissing() bool {
@@ -694,7 +748,7 @@ type RemoveUser struct {
 
 func (x *RemoveUser) Reset() {
 	*x = RemoveUser{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[8]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +760,7 @@ func (x *RemoveUser) String() string {
 func (*RemoveUser) ProtoMessage() {}
 
 func (x *RemoveUser) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[8]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +773,7 @@ func (x *RemoveUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUser.ProtoReflect.Descriptor instead.
 func (*RemoveUser) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{8}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{9}
 }
 
 // The caller generates the token, so nodes see it only when it is used.
@@ -733,7 +787,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[9]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -745,7 +799,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[9]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -758,7 +812,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{9}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateToken) GetHash() []byte {
@@ -783,7 +837,7 @@ type Enable struct {
 
 func (x *Enable) Reset() {
 	*x = Enable{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[10]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +849,7 @@ func (x *Enable) String() string {
 func (*Enable) ProtoMessage() {}
 
 func (x *Enable) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[10]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +862,7 @@ func (x *Enable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enable.ProtoReflect.Descriptor instead.
 func (*Enable) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{10}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{11}
 }
 
 type Disable struct {
@@ -819,7 +873,7 @@ type Disable struct {
 
 func (x *Disable) Reset() {
 	*x = Disable{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[11]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +885,7 @@ func (x *Disable) String() string {
 func (*Disable) ProtoMessage() {}
 
 func (x *Disable) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[11]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +898,7 @@ func (x *Disable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disable.ProtoReflect.Descriptor instead.
 func (*Disable) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{11}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{12}
 }
 
 type GetPolicyRequest struct {
@@ -855,7 +909,7 @@ type GetPolicyRequest struct {
 
 func (x *GetPolicyRequest) Reset() {
 	*x = GetPolicyRequest{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[12]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +921,7 @@ func (x *GetPolicyRequest) String() string {
 func (*GetPolicyRequest) ProtoMessage() {}
 
 func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[12]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +934,7 @@ func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{12}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{13}
 }
 
 type GetPolicyResponse struct {
@@ -892,7 +946,7 @@ type GetPolicyResponse struct {
 
 func (x *GetPolicyResponse) Reset() {
 	*x = GetPolicyResponse{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[13]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +958,7 @@ func (x *GetPolicyResponse) String() string {
 func (*GetPolicyResponse) ProtoMessage() {}
 
 func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[13]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +971,7 @@ func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{13}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetPolicyResponse) GetPolicy() *Policy {
@@ -935,7 +989,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[14]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1001,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[14]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1014,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{14}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{15}
 }
 
 type WhoAmIResponse struct {
@@ -974,7 +1028,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[15]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1040,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_auth_v1_auth_proto_msgTypes[15]
+	mi := &file_locus_auth_v1_auth_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1053,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{15}
+	return file_locus_auth_v1_auth_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WhoAmIResponse) GetEnabled() bool {
@@ -1027,14 +1081,17 @@ var File_locus_auth_v1_auth_proto protoreflect.FileDescriptor
 
 const file_locus_auth_v1_auth_proto_rawDesc = "" +
 	"\n" +
-	"\x18locus/auth/v1/auth.proto\x12\rlocus.auth.v1\x1a\x14locus/v1/types.proto\"\xc7\x01\n" +
+	"\x18locus/auth/v1/auth.proto\x12\rlocus.auth.v1\x1a\x14locus/v1/types.proto\"\xfe\x01\n" +
 	"\x06Policy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12#\n" +
 	"\rfirst_enabled\x18\x03 \x01(\x04R\ffirstEnabled\x12)\n" +
 	"\x05users\x18\x04 \x03(\v2\x13.locus.auth.v1.UserR\x05users\x12\x1a\n" +
 	"\brequests\x18\x05 \x03(\x06R\brequests\x12\x1b\n" +
-	"\tnode_name\x18\x06 \x01(\tR\bnodeName\"\xa0\x01\n" +
+	"\tnode_name\x18\x06 \x01(\tR\bnodeName\x125\n" +
+	"\aremoved\x18\a \x01(\v2\x1b.locus.auth.v1.RemovedUsersR\aremoved\"$\n" +
+	"\fRemovedUsers\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\xa0\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x06grants\x18\x02 \x03(\v2\x0f.locus.v1.GrantR\x06grants\x12,\n" +
@@ -1116,55 +1173,57 @@ func file_locus_auth_v1_auth_proto_rawDescGZIP() []byte {
 	return file_locus_auth_v1_auth_proto_rawDescData
 }
 
-var file_locus_auth_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_locus_auth_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_locus_auth_v1_auth_proto_goTypes = []any{
 	(*Policy)(nil),            // 0: locus.auth.v1.Policy
-	(*User)(nil),              // 1: locus.auth.v1.User
-	(*Token)(nil),             // 2: locus.auth.v1.Token
-	(*Limits)(nil),            // 3: locus.auth.v1.Limits
-	(*ChangeRequest)(nil),     // 4: locus.auth.v1.ChangeRequest
-	(*ChangeResponse)(nil),    // 5: locus.auth.v1.ChangeResponse
-	(*Operation)(nil),         // 6: locus.auth.v1.Operation
-	(*CreateUser)(nil),        // 7: locus.auth.v1.CreateUser
-	(*RemoveUser)(nil),        // 8: locus.auth.v1.RemoveUser
-	(*CreateToken)(nil),       // 9: locus.auth.v1.CreateToken
-	(*Enable)(nil),            // 10: locus.auth.v1.Enable
-	(*Disable)(nil),           // 11: locus.auth.v1.Disable
-	(*GetPolicyRequest)(nil),  // 12: locus.auth.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil), // 13: locus.auth.v1.GetPolicyResponse
-	(*WhoAmIRequest)(nil),     // 14: locus.auth.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),    // 15: locus.auth.v1.WhoAmIResponse
-	(*locuspb.Grant)(nil),     // 16: locus.v1.Grant
+	(*RemovedUsers)(nil),      // 1: locus.auth.v1.RemovedUsers
+	(*User)(nil),              // 2: locus.auth.v1.User
+	(*Token)(nil),             // 3: locus.auth.v1.Token
+	(*Limits)(nil),            // 4: locus.auth.v1.Limits
+	(*ChangeRequest)(nil),     // 5: locus.auth.v1.ChangeRequest
+	(*ChangeResponse)(nil),    // 6: locus.auth.v1.ChangeResponse
+	(*Operation)(nil),         // 7: locus.auth.v1.Operation
+	(*CreateUser)(nil),        // 8: locus.auth.v1.CreateUser
+	(*RemoveUser)(nil),        // 9: locus.auth.v1.RemoveUser
+	(*CreateToken)(nil),       // 10: locus.auth.v1.CreateToken
+	(*Enable)(nil),            // 11: locus.auth.v1.Enable
+	(*Disable)(nil),           // 12: locus.auth.v1.Disable
+	(*GetPolicyRequest)(nil),  // 13: locus.auth.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil), // 14: locus.auth.v1.GetPolicyResponse
+	(*WhoAmIRequest)(nil),     // 15: locus.auth.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),    // 16: locus.auth.v1.WhoAmIResponse
+	(*locuspb.Grant)(nil),     // 17: locus.v1.Grant
 }
 var file_locus_auth_v1_auth_proto_depIdxs = []int32{
-	1,  // 0: locus.auth.v1.Policy.users:type_name -> locus.auth.v1.User
-	16, // 1: locus.auth.v1.User.grants:type_name -> locus.v1.Grant
-	2,  // 2: locus.auth.v1.User.tokens:type_name -> locus.auth.v1.Token
-	3,  // 3: locus.auth.v1.User.limits:type_name -> locus.auth.v1.Limits
-	6,  // 4: locus.auth.v1.ChangeRequest.operations:type_name -> locus.auth.v1.Operation
-	2,  // 5: locus.auth.v1.ChangeResponse.tokens:type_name -> locus.auth.v1.Token
-	7,  // 6: locus.auth.v1.Operation.create_user:type_name -> locus.auth.v1.CreateUser
-	8,  // 7: locus.auth.v1.Operation.remove_user:type_name -> locus.auth.v1.RemoveUser
-	16, // 8: locus.auth.v1.Operation.grant:type_name -> locus.v1.Grant
-	16, // 9: locus.auth.v1.Operation.revoke:type_name -> locus.v1.Grant
-	9,  // 10: locus.auth.v1.Operation.create_token:type_name -> locus.auth.v1.CreateToken
-	3,  // 11: locus.auth.v1.Operation.set_limits:type_name -> locus.auth.v1.Limits
-	10, // 12: locus.auth.v1.Operation.enable:type_name -> locus.auth.v1.Enable
-	11, // 13: locus.auth.v1.Operation.disable:type_name -> locus.auth.v1.Disable
-	9,  // 14: locus.auth.v1.Operation.create_monitor_token:type_name -> locus.auth.v1.CreateToken
-	0,  // 15: locus.auth.v1.GetPolicyResponse.policy:type_name -> locus.auth.v1.Policy
-	1,  // 16: locus.auth.v1.WhoAmIResponse.user:type_name -> locus.auth.v1.User
-	4,  // 17: locus.auth.v1.Auth.Change:input_type -> locus.auth.v1.ChangeRequest
-	12, // 18: locus.auth.v1.Auth.GetPolicy:input_type -> locus.auth.v1.GetPolicyRequest
-	14, // 19: locus.auth.v1.Auth.WhoAmI:input_type -> locus.auth.v1.WhoAmIRequest
-	5,  // 20: locus.auth.v1.Auth.Change:output_type -> locus.auth.v1.ChangeResponse
-	13, // 21: locus.auth.v1.Auth.GetPolicy:output_type -> locus.auth.v1.GetPolicyResponse
-	15, // 22: locus.auth.v1.Auth.WhoAmI:output_type -> locus.auth.v1.WhoAmIResponse
-	20, // [20:23] is the sub-list for method output_type
-	17, // [17:20] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	2,  // 0: locus.auth.v1.Policy.users:type_name -> locus.auth.v1.User
+	1,  // 1: locus.auth.v1.Policy.removed:type_name -> locus.auth.v1.RemovedUsers
+	17, // 2: locus.auth.v1.User.grants:type_name -> locus.v1.Grant
+	3,  // 3: locus.auth.v1.User.tokens:type_name -> locus.auth.v1.Token
+	4,  // 4: locus.auth.v1.User.limits:type_name -> locus.auth.v1.Limits
+	7,  // 5: locus.auth.v1.ChangeRequest.operations:type_name -> locus.auth.v1.Operation
+	3,  // 6: locus.auth.v1.ChangeResponse.tokens:type_name -> locus.auth.v1.Token
+	8,  // 7: locus.auth.v1.Operation.create_user:type_name -> locus.auth.v1.CreateUser
+	9,  // 8: locus.auth.v1.Operation.remove_user:type_name -> locus.auth.v1.RemoveUser
+	17, // 9: locus.auth.v1.Operation.grant:type_name -> locus.v1.Grant
+	17, // 10: locus.auth.v1.Operation.revoke:type_name -> locus.v1.Grant
+	10, // 11: locus.auth.v1.Operation.create_token:type_name -> locus.auth.v1.CreateToken
+	4,  // 12: locus.auth.v1.Operation.set_limits:type_name -> locus.auth.v1.Limits
+	11, // 13: locus.auth.v1.Operation.enable:type_name -> locus.auth.v1.Enable
+	12, // 14: locus.auth.v1.Operation.disable:type_name -> locus.auth.v1.Disable
+	10, // 15: locus.auth.v1.Operation.create_monitor_token:type_name -> locus.auth.v1.CreateToken
+	0,  // 16: locus.auth.v1.GetPolicyResponse.policy:type_name -> locus.auth.v1.Policy
+	2,  // 17: locus.auth.v1.WhoAmIResponse.user:type_name -> locus.auth.v1.User
+	5,  // 18: locus.auth.v1.Auth.Change:input_type -> locus.auth.v1.ChangeRequest
+	13, // 19: locus.auth.v1.Auth.GetPolicy:input_type -> locus.auth.v1.GetPolicyRequest
+	15, // 20: locus.auth.v1.Auth.WhoAmI:input_type -> locus.auth.v1.WhoAmIRequest
+	6,  // 21: locus.auth.v1.Auth.Change:output_type -> locus.auth.v1.ChangeResponse
+	14, // 22: locus.auth.v1.Auth.GetPolicy:output_type -> locus.auth.v1.GetPolicyResponse
+	16, // 23: locus.auth.v1.Auth.WhoAmI:output_type -> locus.auth.v1.WhoAmIResponse
+	21, // [21:24] is the sub-list for method output_type
+	18, // [18:21] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_locus_auth_v1_auth_proto_init() }
@@ -1172,7 +1231,7 @@ func file_locus_auth_v1_auth_proto_init() {
 	if File_locus_auth_v1_auth_proto != nil {
 		return
 	}
-	file_locus_auth_v1_auth_proto_msgTypes[6].OneofWrappers = []any{
+	file_locus_auth_v1_auth_proto_msgTypes[7].OneofWrappers = []any{
 		(*Operation_CreateUser)(nil),
 		(*Operation_RemoveUser)(nil),
 		(*Operation_Grant)(nil),
@@ -1190,7 +1249,7 @@ func file_locus_auth_v1_auth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_auth_v1_auth_proto_rawDesc), len(file_locus_auth_v1_auth_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

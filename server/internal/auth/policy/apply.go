@@ -29,6 +29,8 @@ const (
 	maxFunction = 256
 	// keptRequests is how many changes can follow a request before a late copy of it is not recognized.
 	keptRequests = 64
+	// keptRemovals bounds the names of removed users, to at most a sixteenth of a policy's bytes.
+	keptRemovals = 1000
 )
 
 // MaxBytes bounds a policy at a cluster version. Earlier releases read it from a single value.
@@ -152,6 +154,7 @@ func (e edit) apply(op *authpb.Operation) error {
 	switch kind := op.Kind.(type) {
 	case *authpb.Operation_RemoveUser:
 		e.Users = slices.Delete(e.Users, i, i+1)
+		e.noteRemoved(u.Name)
 	case *authpb.Operation_Grant:
 		return grant(u, kind.Grant)
 	case *authpb.Operation_Revoke:
@@ -164,6 +167,17 @@ func (e edit) apply(op *authpb.Operation) error {
 		u.Limits = kind.SetLimits
 	}
 	return nil
+}
+
+// noteRemoved adds a name to the removed users. A list that would be incomplete is dropped.
+func (e edit) noteRemoved(name string) {
+	switch {
+	case e.Removed == nil || slices.Contains(e.Removed.Names, name):
+	case len(e.Removed.Names) < keptRemovals:
+		e.Removed.Names = append(e.Removed.Names, name)
+	default:
+		e.Removed = nil
+	}
 }
 
 func (e edit) find(name string) (int, bool) {

@@ -38,6 +38,7 @@ func First(nodeName string) ([]byte, error) {
 	admin := &authpb.User{Name: FirstAdmin, Grants: []*locuspb.Grant{api.GrantToProto(api.ClusterAdmin())}}
 	return proto.Marshal(&authpb.Policy{
 		Revision: 1, Enabled: true, FirstEnabled: 1, Users: []*authpb.User{admin}, NodeName: nodeName,
+		Removed: new(authpb.RemovedUsers),
 	})
 }
 
