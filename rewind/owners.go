@@ -112,6 +112,18 @@ func (r *run) checkTriggers(ctx context.Context) error {
 	return cmp.Or(unseen, err)
 }
 
+// checkJobs refuses keys on which a job is running, because it would go on deleting or changing them behind the rewind.
+func (r *run) checkJobs(ctx context.Context) error {
+	jobs, err := r.db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
+	for _, j := range jobs {
+		overlaps := j.Keyspace == r.Keyspace && r.span.Overlaps(keys.Span{Start: j.Start, End: j.End})
+		if overlaps && j.Kind == client.JobOnKeys && j.State == client.JobRunning {
+			return invalid(`job %[1]s (%s) is changing these keys: run "locus job cancel %[1]s" or pause it first`, j.ID, j.Work)
+		}
+	}
+	return err
+}
+
 // checkMigrations refuses a table with an unfinished migration, which would not return to the rows that it has passed.
 func (r *run) checkMigrations(ctx context.Context) error {
 	all, err := appclient.Migrations(ctx, r.db, r.Keyspace)

@@ -8,6 +8,7 @@
 //   - Records get their old expiry times. One that has expired since counts as absent.
 //   - Locks are left alone, because their fencing tokens must not go back (rule O17).
 //   - The records of a table are written with the index entries of its present definition, which does not change.
+//   - Keys on which a job such as a delete is running are refused.
 //   - Queues are refused, because workers may have finished, or be working on, the jobs that would return.
 //   - Of an app, only the records of tables and the counters are rewound. If it has triggers, select one table.
 package rewind
@@ -96,7 +97,12 @@ func Plan(ctx context.Context, db *client.DB, o Options) (Report, error) {
 // own snapshot, so without OnlyMissing it also undoes what others have written during an earlier call.
 func Apply(ctx context.Context, db *client.DB, o Options) (_ Report, err error) {
 	defer rawclient.Of(db).Audit(ctx, "rewind", o.Table, o.Keyspace)(&err)
-	report, err := with(ctx, db, o, func(r *run) error { return r.apply(ctx, maxWaiting) })
+	report, err := with(ctx, db, o, func(r *run) error {
+		if err := r.checkJobs(ctx); err != nil {
+			return err
+		}
+		return r.apply(ctx, maxWaiting)
+	})
 	if err == nil && report.Refused > 0 {
 		err = fmt.Errorf("%w: %d of the records could not be rewound", ErrIncomplete, report.Refused)
 	}

@@ -72,6 +72,7 @@ func TestRewindJob(t *testing.T) {
 		}
 		must("expire -k hash --prefix eu/ --ttl 1h --job other", "delete -k range --prefix eu/ --rate 1 --detach --job slow")
 		do("rewind --job slow").fails(t, "locus job cancel slow")
+		do("rewind -k range --at -1s --apply").fails(t, "job slow (delete) is changing these keys")
 		must("job cancel slow")
 		require.Contains(t, do("rewind --job slow").err, "job slow ended early")
 		do("rewind --job other").fails(t, "is not a delete")

@@ -150,7 +150,7 @@ func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) erro
 		defer m.Close()
 		f.Source, f.At = m, cmp.Or(f.At, m.Timestamp())
 	}
-	f.warnOfJobs(ctx, db, reporter)
+	f.warnOfTriggers(ctx, db, reporter)
 	step := reporter.Step(name, 0, progress.Things)
 	f.Progress, f.Note = step.Set, reporter.Note
 	report, err := do(ctx, db, f.Options)
@@ -196,16 +196,13 @@ func (f *rewindFlags) openMoment(ctx context.Context, db *client.DB, reporter *p
 	return m, err
 }
 
-// warnOfJobs names the jobs that can spoil the result. It says nothing if the jobs cannot be listed.
-func (f *rewindFlags) warnOfJobs(ctx context.Context, db *client.DB, reporter *progress.Reporter) {
+// warnOfTriggers names the triggers that can spoil the result. It says nothing if the jobs cannot be listed.
+func (f *rewindFlags) warnOfTriggers(ctx context.Context, db *client.DB, reporter *progress.Reporter) {
 	jobs, _ := db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
 	for _, j := range jobs {
-		switch {
-		case j.Keyspace != f.Keyspace || !(keys.Span{Start: f.Start, End: f.End}).Overlaps(keys.Span{Start: j.Start, End: j.End}):
-		case j.Kind == client.JobTrigger:
+		overlaps := j.Keyspace == f.Keyspace && (keys.Span{Start: f.Start, End: f.End}).Overlaps(keys.Span{Start: j.Start, End: j.End})
+		if overlaps && j.Kind == client.JobTrigger {
 			reporter.Note(fmt.Sprintf("warning: trigger %s runs for the writes of a rewind; do not also rewind what it maintains, such as a total", j.ID))
-		case j.Kind == client.JobOnKeys:
-			reporter.Note(fmt.Sprintf(`warning: job %[1]s (%s) has not ended, and may go on changing these keys; "locus job cancel %[1]s" stops it`, j.ID, j.Work))
 		}
 	}
 }
