@@ -41,8 +41,8 @@ type CreateOptions struct {
 	// NoJobs leaves out the definitions of triggers, schedules and window jobs, and all tasks and messages, for a
 	// cluster that can't read them.
 	NoJobs bool
-	// Users adds all users with their grants and limits, as they are when the backup ends, but never their tokens. It needs
-	// an administrator of the cluster.
+	// Users makes it an error if the users can't be saved. The backup of an administrator of the cluster always has them,
+	// with the grants and limits that they have when it ends, but never their tokens.
 	Users bool
 	// BytesPerSecond bounds how fast keys and values are read, to protect other traffic. Default: no limit.
 	BytesPerSecond int64
@@ -95,7 +95,7 @@ func create(ctx context.Context, db *client.DB, r *Repository, o CreateOptions, 
 	if o.BytesPerSecond < 0 {
 		return Info{}, fmt.Errorf("backup: BytesPerSecond %d is negative", o.BytesPerSecond)
 	}
-	c := &creator{db: db, repo: r, process: randomName(), pace: p, noJobs: o.NoJobs, users: o.Users, limit: rate.NewLimiter(rate.Inf, 0)}
+	c := &creator{db: db, repo: r, process: randomName(), pace: p, noJobs: o.NoJobs, limit: rate.NewLimiter(rate.Inf, 0)}
 	c.patience = patience{longest: p.wait, notes: notes{to: o.Note}}
 	if o.BytesPerSecond > 0 {
 		c.limit = rate.NewLimiter(rate.Limit(o.BytesPerSecond), pageBytes+keys.MaxKeyLen+keys.MaxValueLen)
@@ -148,7 +148,6 @@ type creator struct {
 	clock      expiry.Clock
 	patience   patience
 	noJobs     bool
-	users      bool
 	restricted bool // the user does not administer the cluster
 	plan       *plan
 	place      place
@@ -178,18 +177,16 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 		return err
 	}
 	c.version = status.Upgrade.Version
-	if c.restricted, err = restricted(ctx, c.db, c.version); err != nil {
+	if c.restricted, err = restricted(ctx, c.db); err != nil {
 		return err
 	}
-	if o.Users { // fail before the records are read
-		if _, err := savedUsers(ctx, c.db); err != nil {
-			return err
-		}
+	if o.Users && c.restricted {
+		return &client.DeniedError{Reason: "only an administrator of the cluster can back up the users"}
 	}
 	if o.Resume != "" {
 		return c.resume(ctx, status.ClusterID, o)
 	}
-	c.plan = &plan{Cluster: status.ClusterID, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, WithUsers: o.Users, FullEvery: o.fullEvery}
+	c.plan = &plan{Cluster: status.ClusterID, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, FullEvery: o.fullEvery}
 	if c.plan.Selected != nil && c.plan.Excluded != nil {
 		return errSelectedAndExcluded
 	}
@@ -365,10 +362,8 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 		return nil, err
 	}
 	m := &manifest{plan: *c.plan, Functions: functions, Jobs: jobs, Omitted: omitted, Pending: c.pending}
-	if c.users || c.plan.WithUsers {
-		if m.Users, err = savedUsers(ctx, c.db); err != nil {
-			return nil, err
-		}
+	if m.access, err = readAccess(ctx, c.db, c.restricted); err != nil {
+		return nil, err
 	}
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {

@@ -19,8 +19,8 @@ type definitions struct {
 	Keyspaces []loggedKeyspace `json:"keyspaces"` // in the order of their ids
 	Functions []function       `json:"functions,omitempty"`
 	Jobs      *savedJobs       `json:"jobs,omitempty"`
-	Users     json.RawMessage  `json:"users,omitempty"`
-	Omitted   []Omission       `json:"omitted,omitempty"`
+	access
+	Omitted []Omission `json:"omitted,omitempty"`
 	// Dropped are the keyspaces that were dropped or replaced within the segment, which has their changes until then.
 	Dropped []loggedKeyspace `json:"dropped,omitempty"`
 }
@@ -161,7 +161,8 @@ func (l changeLog) store(ctx context.Context, db *client.DB, d *definitions, at 
 }
 
 // within returns the keyspaces, functions and jobs at a timestamp within a segment, from the definitions before it and at its end.
-// What has been created by then is taken from the end, and the rest from before.
+// What has been created by then is taken from the end, and the rest from before. The users are those of the end, because
+// a grant may have been revoked just before the timestamp.
 func within(before, end *definitions, at client.Timestamp) *definitions {
 	d := *end
 	d.Keyspaces = end.keyspacesAt(at)
@@ -177,9 +178,6 @@ func within(before, end *definitions, at client.Timestamp) *definitions {
 			return j.ID + "/" + j.Owner, j.Created
 		})
 		d.Jobs = &jobs
-	}
-	if before.Users != nil {
-		d.Users = before.Users
 	}
 	return &d
 }

@@ -134,7 +134,7 @@ func (f *follower) begin(ctx context.Context, r *Repository) error {
 	if v := status.Upgrade.Version; v < uint32(version.Restores) {
 		return fmt.Errorf("a continuous backup needs cluster version %d, and the cluster is at version %d: see locus upgrade", version.Restores, v)
 	}
-	if f.restricted, err = restricted(ctx, f.db, status.Upgrade.Version); err != nil {
+	if f.restricted, err = restricted(ctx, f.db); err != nil {
 		return err
 	}
 	f.log = r.log(status.ClusterID, f.selection)

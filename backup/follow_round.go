@@ -233,9 +233,7 @@ func (f *follower) poll(ctx context.Context) (_ *definitions, err error) {
 			}
 		}
 	}
-	if f.o.Users {
-		d.Users, err = savedUsers(ctx, f.db)
-	}
+	d.access, err = readAccess(ctx, f.db, f.restricted && !f.o.Users)
 	return d, err
 }
 

@@ -12,8 +12,10 @@ import (
 
 // Omission names something that a backup does not have, or that a restore has not brought back.
 type Omission struct {
-	Kind     string `json:"kind"`               // "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "messages", "function", "versions", "users", "locks", "quota", "audit", "rules" or "atomicity"
-	Name     string `json:"name,omitempty"`     // the id of a job, or the name of a function
+	// Kind is "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "messages", "function",
+	// "versions", "user", "grant", "revocations", "locks", "quota", "audit", "rules" or "atomicity".
+	Kind     string `json:"kind"`
+	Name     string `json:"name,omitempty"`     // the id of a job, or the name of a function or a user
 	Keyspace string `json:"keyspace,omitempty"` // its name in the backup
 	Reason   string `json:"reason"`
 }

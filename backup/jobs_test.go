@@ -77,6 +77,7 @@ func backupWithJobs(t *testing.T) (*client.DB, *Repository) {
 // restorePaused restores a backup, and checks that exactly the given jobs are back and have not run.
 func restorePaused(t *testing.T, db *client.DB, r *Repository, o RestoreOptions, ids ...string) Restored {
 	t.Helper()
+	o.PauseJobs = !o.NoJobs
 	done, err := Restore(t.Context(), db, r, "", o)
 	require.NoError(t, err)
 	require.Len(t, done.Jobs, len(ids), "%v", done.Omitted)
@@ -86,6 +87,7 @@ func restorePaused(t *testing.T, db *client.DB, r *Repository, o RestoreOptions,
 		require.Equal(t, client.JobPaused, s.State)
 		require.Equal(t, done.Jobs[i].Keyspace, s.Keyspace)
 		require.Zero(t, s.Visited)
+		require.True(t, s.AwaitsResume)
 	}
 	return done
 }
@@ -96,6 +98,8 @@ func TestO16JobsAreRestoredPaused(t *testing.T) {
 		_, r := backupWithJobs(t)
 		db, ctx := jobCluster(t), t.Context()
 		require.NoError(t, db.CreateKeyspace(ctx, "shifts-the-ids", client.KeyspaceOptions{}))
+		_, err := Restore(ctx, db, r, "", RestoreOptions{Progress: func(_, _ int64) { t.Error("records were written") }})
+		require.ErrorIs(t, err, ErrJobsNeedChoice)
 		done := restorePaused(t, db, r, RestoreOptions{}, "schedule", "trigger", "window")
 		require.Regexp(t, "sink crm of keyspace orders", done.Omitted)
 		ks, sums := db.Keyspace("orders"), db.Keyspace("sums")
@@ -120,6 +124,10 @@ func TestO16JobsAreRestoredPaused(t *testing.T) {
 		putText(t, sums, "clock", "")
 		require.NoError(t, db.Job("schedule").Resume(ctx))
 		awaitText(t, sums, "clock", "ran")
+		for _, id := range []string{"schedule", "trigger"} {
+			require.NoError(t, db.Job(id).Pause(ctx))
+			require.False(t, statusOf(t, db, id).AwaitsResume, "a later pause is the user's own")
+		}
 
 		done = restorePaused(t, startCluster(t, 1), r, RestoreOptions{}, "window")
 		require.Regexp(t, `trigger trigger of keyspace orders: the cluster has no function "mark"`, done.Omitted)
@@ -264,7 +272,7 @@ func TestRestoredJobsKeepTheirOwners(t *testing.T) {
 		}
 		_, err := Create(ctx, c.DB, r, CreateOptions{})
 		require.NoError(t, err)
-		done, err := Restore(ctx, c.DB, r, "", RestoreOptions{Replace: true})
+		done, err := Restore(ctx, c.DB, r, "", RestoreOptions{Replace: true, PauseJobs: true})
 		require.NoError(t, err)
 		require.Len(t, done.Jobs, 2, "%v", done.Omitted)
 		for _, j := range done.Jobs {

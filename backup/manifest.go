@@ -38,8 +38,6 @@ type plan struct {
 	Keyspaces []keyspace `json:"keyspaces"`
 	// Unfinished are the ids of the keyspaces that restores were filling at the timestamp. They are not in the backup.
 	Unfinished []uint32 `json:"unfinished,omitempty"`
-	// WithUsers says that the manifest gets the users, also if the backup is resumed.
-	WithUsers bool `json:"with_users,omitempty"`
 	// FullEvery is set if Follow has begun the backup. A log then continues it, and another follower may resume it.
 	FullEvery time.Duration `json:"full_every_ns,omitempty"`
 	// Hold is the id of the hold on the timestamp. A process that resumes the backup takes one of its own, and releases this.
@@ -57,8 +55,7 @@ type manifest struct {
 	Functions []function `json:"functions,omitempty"`
 	Dropped   []string   `json:"dropped,omitempty"` // keyspaces that were dropped while the backup was made
 	Jobs      *savedJobs `json:"jobs,omitempty"`    // nil: the backup did not look at jobs
-	// Users is a list of user; nil: the backup did not look at users. Releases without users ignore it.
-	Users json.RawMessage `json:"users,omitempty"`
+	access
 	// Pending has the work that was waiting at the timestamp; nil: the backup did not save it.
 	Pending *pendingWork `json:"pending,omitempty"`
 	// Omitted is what the user who made the backup was not allowed to see.

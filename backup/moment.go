@@ -335,8 +335,8 @@ func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *
 	base.Functions = d.Functions
 	base.Jobs = d.Jobs
 	base.Omitted = d.Omitted
-	if d.Users != nil {
-		base.Users = d.Users
+	if d.Users != nil || d.Enforced != nil {
+		base.access = d.access
 	}
 	for _, k := range d.Keyspaces {
 		m.lacksExpiries[k.ID] = !k.AllExpiries

@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
-// RestoreOptions configure Restore. The zero value restores all that a backup has, under the old names.
+// RestoreOptions configure Restore. By default it restores all that a backup has, under the old names.
 type RestoreOptions struct {
 	// At is the moment to restore, which a continuous backup must cover. 0: that of the backup with the given id, or else
 	// Newest. A moment that the repository lacks is a *NotRestorableError.
@@ -37,11 +37,14 @@ type RestoreOptions struct {
 	// NoRules ignores the placement rules in the backup. Otherwise strict rules that the cluster can't keep are an error, and
 	// others are left out. A replaced keyspace passes on its rules if they are strict, or if the backup provides none.
 	NoRules bool
-	// ResumeJobs resumes the jobs that were running, if they can continue exactly and with the same code.
-	ResumeJobs bool
-	// Users creates the backup's users that the cluster lacks, adds their grants and sets their limits. Grants keep the
-	// names of their keyspaces, whatever Keyspaces and As say. It does not enable permissions, and restores no tokens.
+	// ResumeJobs resumes the jobs that were running, if they can continue exactly and with the same code. PauseJobs leaves
+	// all paused, as a drill needs. A restore with jobs needs one of these or NoJobs, or else returns ErrJobsNeedChoice.
+	ResumeJobs, PauseJobs bool
+	// Users creates the users of another cluster's backup also in a restore of selected keyspaces, and in a cluster that
+	// does not know which users it has removed. Grants keep the names of their keyspaces, whatever As says.
 	Users bool
+	// WidenAccess allows a restore that would otherwise return ErrWidensAccess.
+	WidenAccess bool
 	// Progress, if not nil, is called while records are written. It counts bytes of keys and values. Checked is called in
 	// the same way while they are read back. Before both, Sorted counts the segments of a continuous backup.
 	Progress, Checked, Sorted Progress
@@ -55,10 +58,8 @@ type Restored struct {
 	Functions []string // that were registered
 	Jobs      []RestoredJob
 	Omitted   []Omission       // jobs and tasks of the keyspaces that were not restored, and what else was left out
-	Users     []string         // that were created or merged
+	Users     []string         // that were created
 	Pending   []client.StoreID // that have not confirmed the users yet
-
-	UserChanges []UserChange // of those Users that differed from the backup
 }
 
 // RestoredKeyspace describes a keyspace that was restored.
@@ -94,9 +95,15 @@ type RestoredKeyspace struct {
 // An app always gets the code that it had. Under a new name, it gets functions, jobs, tasks and messages of its own. Its
 // queues and schedules are then paused, and its triggers continue.
 //
+// A restore of all keyspaces of another cluster creates the users that this cluster has never had, without their tokens.
+// It changes no other user, and opens no data that was closed: see ErrWidensAccess.
+//
 // Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see RestoredJob.Continues). Each
 // replaces a job with its id whose keyspace is gone. If any other job has the id, "." and the keyspace's name are appended.
 func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (_ Restored, err error) {
+	if lists.Count([]bool{o.ResumeJobs, o.PauseJobs, o.NoJobs}, func(set bool) bool { return set }) > 1 {
+		return Restored{}, errors.New("--resume-jobs, --pause-jobs and --no-jobs (see RestoreOptions) can't be combined")
+	}
 	s := &restorer{db: db, o: o}
 	if err := s.prepare(ctx, r, id); err != nil {
 		return Restored{}, err
@@ -118,13 +125,24 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 		err = s.restoreTasks(ctx)
 	}
 	if err == nil {
+		err = s.checkAccess(ctx) // the grants may have changed while the records were written
+	}
+	if err == nil {
 		err = s.markComplete(ctx)
+	}
+
+	// Tasks run as soon as their keyspace has its name, and need their owners. But new users must not see replaced data.
+	if err == nil && !o.Replace {
+		err = s.restoreUsers(ctx)
 	}
 	if err != nil {
 		return s.done, s.abandon(ctx, err)
 	}
-	err = errors.Join(s.rename(ctx), s.activateApps(ctx), s.restoreJobs(ctx), s.restoreUsers(ctx), s.resumeJobs(ctx))
-	return s.done, err
+	err = s.rename(ctx)
+	if err == nil && o.Replace {
+		err = s.restoreUsers(ctx)
+	}
+	return s.done, errors.Join(err, s.activateApps(ctx), s.restoreJobs(ctx), s.resumeJobs(ctx))
 }
 
 // prepare finds and sorts what is to be restored, and checks all that can be checked before anything is written.
@@ -134,7 +152,7 @@ func (s *restorer) prepare(ctx context.Context, r *Repository, id string) error 
 		return err
 	}
 	s.version = status.Upgrade.Version
-	if denied, err := restricted(ctx, s.db, s.version); err != nil || denied {
+	if denied, err := restricted(ctx, s.db); err != nil || denied {
 		return cmp.Or[error](err, &client.DeniedError{Reason: "only an administrator of the cluster can restore a backup"})
 	}
 	o := MomentOptions{At: s.o.At, Keyspaces: s.o.Keyspaces, Cluster: status.ClusterID, Backup: id, exclude: s.o.Exclude}
@@ -144,11 +162,14 @@ func (s *restorer) prepare(ctx context.Context, r *Repository, id string) error 
 	if err := s.exclude(); err != nil {
 		return err
 	}
+	s.ownCluster = s.place.cluster == status.ClusterID
+	if err := s.readUsers(ctx); err != nil {
+		return err
+	}
 	check := func() error {
 		s.targets = nil
-		s.users = nil
 		s.done.Omitted = nil
-		return cmp.Or(s.choose(ctx), s.chooseUsers(ctx))
+		return cmp.Or(s.choose(ctx), s.checkAccess(ctx), s.checkJobChoice())
 	}
 	if err := check(); err != nil {
 		return err
@@ -178,8 +199,10 @@ type restorer struct {
 	o       RestoreOptions
 	version uint32 // of the cluster
 	targets []*target
-	users   []client.User
+	users   []client.User // of the backup, unless it is of this cluster
 	done    Restored
+	// ownCluster says that the backup was made of this cluster.
+	ownCluster bool
 	// resumable has the indexes of those done.Jobs that are to be resumed.
 	resumable []int
 }

@@ -32,6 +32,26 @@ type skipped string
 
 func (s skipped) Error() string { return string(s) }
 
+// ErrJobsNeedChoice says that a restore was refused, because its options don't say what becomes of the backup's jobs.
+var ErrJobsNeedChoice = errors.New("choose what becomes of the backup's jobs: --resume-jobs (RestoreOptions.ResumeJobs) " +
+	"to take over from the original, --pause-jobs (PauseJobs) for a drill, or --no-jobs (NoJobs)")
+
+// checkJobChoice requires a choice, because neither is safe as a default: a drill must not run production's schedules, and
+// a cluster that replaces a lost one must. The copy of an app needs none, because its schedules are always paused.
+func (s *restorer) checkJobChoice() error {
+	o := s.o
+	if o.ResumeJobs || o.PauseJobs || o.NoJobs {
+		return nil
+	}
+	for _, j := range s.manifest.jobs().Definitions {
+		ofCopy := cmp.Or(o.As[j.On.Name], j.On.Name) != j.On.Name && strings.Contains(j.Function, ":")
+		if !ofCopy && (s.wanted(j.On.Name) || s.wanted(j.Into.Name)) {
+			return fmt.Errorf("keyspace %s has the %s %s: %w", j.On.Name, j.Kind, j.ID, ErrJobsNeedChoice)
+		}
+	}
+	return nil
+}
+
 // restoreJobs creates the jobs of the keyspaces that have got their names. It follows the renames, because until then
 // the jobs of the replaced keyspaces have the same ids and must keep running.
 func (s *restorer) restoreJobs(ctx context.Context) (failed error) {

@@ -134,10 +134,15 @@ func (s *restorer) isFree(ctx context.Context, t *target) (bool, error) {
 	if t.replaces == 0 || s.o.Replace {
 		return true, nil
 	}
-	if t.name != "default" {
+	return s.isEmptyDefault(ctx, t.name)
+}
+
+// isEmptyDefault reports whether a keyspace of the cluster is "default", and has no records.
+func (s *restorer) isEmptyDefault(ctx context.Context, name string) (bool, error) {
+	if name != "default" {
 		return false, nil
 	}
-	ks := s.db.Keyspace(t.name)
+	ks := s.db.Keyspace(name)
 	for _, err := range ks.Scan(ctx, ks.All(), client.Limit(1), client.KeysOnly()) {
 		return false, err
 	}

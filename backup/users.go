@@ -6,16 +6,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
-// usersVersion is the cluster version from which there are users, and patternsVersion that from which grants can have
-// patterns or the permission monitor.
-const usersVersion, patternsVersion = 10, 13
+// access is what a backup says about who could reach its data.
+type access struct {
+	// Users is a list of user. It is nil if the backup's own user could not read them, or an earlier release did not.
+	Users json.RawMessage `json:"users,omitempty"`
+	// Enforced says whether the cluster enforced permissions. Earlier releases did not record it.
+	Enforced *bool `json:"permissions,omitempty"`
+}
 
 // user is a user in a manifest. Tokens are never saved, because a restore would bring back those that were revoked.
 type user struct {
@@ -35,21 +38,30 @@ type grant struct {
 	Argument   []byte            `json:"argument"` // null allows any, and "" only the empty one
 }
 
-// restricted reports whether the client's user is not an administrator of the cluster, and so can't see all of it.
-func restricted(ctx context.Context, db *client.DB, version uint32) (bool, error) {
-	if version < usersVersion {
-		return false, nil
+func isAdmin(u client.User) bool { return slices.ContainsFunc(u.Grants, api.ClusterAdmin().Equal) }
+
+// userNamed returns the user with a name.
+func userNamed(users []client.User, name string) (client.User, bool) {
+	if i := slices.IndexFunc(users, func(u client.User) bool { return u.Name == name }); i >= 0 {
+		return users[i], true
 	}
-	me, err := db.Auth().WhoAmI(ctx)
-	admin := client.Grant{Permission: client.PermissionAdmin, Keyspace: client.AllKeyspaces}
-	return me.Enabled && !slices.ContainsFunc(me.User.Grants, admin.Equal), err
+	return client.User{}, false
 }
 
-// savedUsers returns the cluster's users for manifest.Users.
-func savedUsers(ctx context.Context, db *client.DB) (json.RawMessage, error) {
+// restricted reports whether the client's user is not an administrator of the cluster, and so can't see all of it.
+func restricted(ctx context.Context, db *client.DB) (bool, error) {
+	me, err := db.Auth().WhoAmI(ctx)
+	return me.Enabled && !isAdmin(me.User), err
+}
+
+// readAccess reads the cluster's users. A restricted user learns only that permissions are enforced.
+func readAccess(ctx context.Context, db *client.DB, restricted bool) (access, error) {
+	if restricted {
+		return access{Enforced: new(true)}, nil
+	}
 	p, err := db.Auth().Policy(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("reading the users: %w", err)
+		return access{}, fmt.Errorf("reading the users: %w", err)
 	}
 	users := []user{}
 	for _, u := range p.Users {
@@ -59,13 +71,14 @@ func savedUsers(ctx context.Context, db *client.DB) (json.RawMessage, error) {
 		}
 		users = append(users, saved)
 	}
-	return json.Marshal(users)
+	encoded, err := json.Marshal(users)
+	return access{Users: encoded, Enforced: &p.Enabled}, err
 }
 
 // users returns the users of a backup. It refuses unknown fields, because a grant could allow more without one of them.
 func (m *manifest) users() ([]client.User, error) {
 	if m.Users == nil {
-		return nil, fmt.Errorf("backup %s has no users: it was made without --users (CreateOptions.Users)", m.Backup)
+		return nil, nil
 	}
 	var saved []user
 	d := json.NewDecoder(bytes.NewReader(m.Users))
@@ -84,81 +97,88 @@ func (m *manifest) users() ([]client.User, error) {
 	return users, nil
 }
 
-// chooseUsers reads the users to restore, and checks that the client may manage users, before anything is written.
-func (s *restorer) chooseUsers(ctx context.Context) (err error) {
-	if !s.o.Users {
-		if s.manifest.Users != nil && len(s.o.Keyspaces) == 0 {
-			s.done.Omitted = append(s.done.Omitted, Omission{Kind: "users", Reason: "--users (RestoreOptions.Users) restores them"})
-		}
+// readUsers reads the users of another cluster's backup. It leaves out the users and grants that the repository's newest
+// backup of that cluster lacks, because they were revoked in between.
+func (s *restorer) readUsers(ctx context.Context) (err error) {
+	if s.o.Users && s.manifest.Users == nil {
+		return fmt.Errorf("backup %s has no users: leave out --users (RestoreOptions.Users)", s.place.id)
+	}
+	if s.ownCluster {
 		return nil
 	}
-	if s.users, err = s.manifest.users(); err != nil {
+	if s.users, err = s.manifest.users(); err != nil || len(s.users) == 0 {
 		return err
 	}
-	needs := uint32(usersVersion)
+
+	newest, err := s.repo.locate(ctx, MomentOptions{Cluster: s.place.cluster, Keyspaces: s.manifest.Selected})
+	if err != nil { // damage to the newest backup is a common reason to restore an older one
+		s.manifest.Omitted = append(s.manifest.Omitted, Omission{Kind: "revocations", Reason: err.Error()})
+		return nil
+	}
+	if newest.at <= s.at || newest.manifest.Users == nil {
+		return nil
+	}
+	latest, err := newest.manifest.users()
+	var kept []client.User
 	for _, u := range s.users {
-		if slices.ContainsFunc(u.Grants, needsPatterns) {
-			needs = max(needs, patternsVersion)
-		}
-		if slices.ContainsFunc(u.Grants, func(g client.Grant) bool { return strings.HasPrefix(g.Keyspace, api.AppMark) }) {
-			needs = uint32(version.Apps)
+		if now, ok := userNamed(latest, u.Name); ok {
+			u.Grants = slices.DeleteFunc(u.Grants, func(g client.Grant) bool { return !slices.ContainsFunc(now.Grants, g.Equal) })
+			kept = append(kept, u)
 		}
 	}
-	if s.version < needs {
-		return fmt.Errorf("restoring users needs cluster version %d: see locus upgrade status", needs)
-	}
-	_, err = s.db.Auth().Policy(ctx)
+	s.users = kept
 	return err
 }
 
-func needsPatterns(g client.Grant) bool {
-	return g.Permission == client.PermissionMonitor || strings.HasSuffix(g.Function, "*") ||
-		strings.HasSuffix(g.Keyspace, "*") && g.Keyspace != client.AllKeyspaces
-}
-
+// restoreUsers creates the users that the cluster has never had (rule O23).
 func (s *restorer) restoreUsers(ctx context.Context) error {
-	if len(s.users) == 0 {
+	whole := len(s.o.Keyspaces) == 0
+	if len(s.users) == 0 || !whole && !s.o.Users {
 		return nil
 	}
-	before, err := s.db.Auth().Policy(ctx) // they may have changed while the records were written
+	policy, err := s.db.Auth().Policy(ctx)
 	if err != nil {
 		return fmt.Errorf("reading the users: %w", err)
 	}
-	change, err := s.db.Auth().MergeUsers(ctx, s.users)
+	keyspaces, err := s.readOrigins(ctx)
+	if err != nil {
+		return err
+	}
+
+	var created []client.User
+	for _, u := range s.users {
+		omit := func(kind, reason string) {
+			s.done.Omitted = append(s.done.Omitted, Omission{Kind: kind, Name: u.Name, Reason: reason})
+		}
+		present, exists := userNamed(policy.Users, u.Name)
+		switch {
+		case isAdmin(present):
+		case exists:
+			omit("user", "the cluster has this user, who keeps the present grants")
+		case slices.Contains(policy.Removed, u.Name):
+			omit("user", "it was removed from this cluster")
+		case policy.RemovedUnknown && !s.o.Users:
+			omit("user", "it may have been removed from this cluster; --users (RestoreOptions.Users) creates it")
+		default:
+			u.Grants = slices.DeleteFunc(u.Grants, func(g client.Grant) bool {
+				other := keyspaces.beyond(g)
+				if other != "" {
+					omit("grant", fmt.Sprintf("%s would also open keyspace %s", g, other))
+				}
+				return other != ""
+			})
+			created = append(created, u)
+		}
+	}
+	if len(created) == 0 {
+		return nil
+	}
+
+	change, err := s.db.Auth().Preparing().MergeUsers(ctx, created)
 	if err != nil {
 		return fmt.Errorf("restoring the users: %w", err)
 	}
-	s.done.Pending, s.done.UserChanges = change.Pending, userChanges(before.Users, s.users)
-	for _, u := range s.users {
-		s.done.Users = append(s.done.Users, u.Name)
-	}
+	s.done.Pending = change.Pending
+	s.done.Users = lists.Map(created, func(u client.User) string { return u.Name })
 	return nil
-}
-
-// UserChange says what a restore has changed about a user. It may have undone a removal or a revocation.
-type UserChange struct {
-	Name    string
-	Created bool           // the cluster did not have the user
-	Granted []client.Grant // that the user did not have
-	Limits  bool           // the user existed with other limits
-}
-
-func userChanges(before, restored []client.User) (changes []UserChange) {
-	existing := make(map[string]client.User)
-	for _, u := range before {
-		existing[u.Name] = u
-	}
-	for _, u := range restored {
-		old, found := existing[u.Name]
-		c := UserChange{Name: u.Name, Created: !found, Limits: found && old.Limits != u.Limits}
-		for _, g := range u.Grants {
-			if !slices.ContainsFunc(old.Grants, g.Equal) {
-				c.Granted = append(c.Granted, g)
-			}
-		}
-		if c.Created || c.Limits || len(c.Granted) > 0 {
-			changes = append(changes, c)
-		}
-	}
-	return changes
 }

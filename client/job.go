@@ -114,6 +114,8 @@ type JobStatus struct {
 	State     JobState
 	Err       error  // why the job paused or failed by itself
 	Key       []byte // key on which the function failed; nil: none
+	// AwaitsResume says that the job was restored from a backup, and has been paused ever since.
+	AwaitsResume bool
 	// Restricted says that the user may not read the job's span. The counts, keys and details of errors are left out.
 	Restricted bool
 	Visited    uint64 // keys
@@ -316,6 +318,10 @@ func jobStatus(j *locuspb.Job) JobStatus {
 		s.Work = "expire"
 	}
 	s.describe(j)
+
+	// A restored schedule has no other mark than its reason.
+	restoredSchedule := o.GetSchedule() != nil && api.Code(j.Reason.GetCode()) == api.CodeUnavailable
+	s.AwaitsResume = s.State == JobPaused && (j.Restored == locuspb.Job_UNDECIDED || restoredSchedule)
 	if len(s.Key) == 0 {
 		s.Key = nil
 	}

@@ -192,7 +192,7 @@ func (b *backups) judgeRestore(ctx context.Context, db *client.DB, repo *backup.
 	if err := m.compare(got); err != nil {
 		return err
 	}
-	restored, err := backup.Restore(ctx, db, repo, "", backup.RestoreOptions{At: m.at, Replace: true})
+	restored, err := backup.Restore(ctx, db, repo, "", backup.RestoreOptions{At: m.at, Replace: true, PauseJobs: true})
 	if err != nil {
 		return err
 	}

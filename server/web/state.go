@@ -108,7 +108,8 @@ type function struct {
 func newClusterState(in *facts) *clusterState {
 	s := &in.status
 	v := &clusterState{
-		Cluster: s.ClusterID, Version: s.Version, Missing: cmp.Or(health.Missing(*s, in.nodes), in.failed), Driver: s.DriverAddress,
+		Cluster: s.ClusterID, Version: s.Version, Driver: s.DriverAddress,
+		Missing: cmp.Or(health.Missing(*s, in.nodes), in.failed, health.RestoredJobs(in.jobs)),
 		Warnings: append([]health.Warning{}, slices.Concat(
 			health.Warnings(*s, in.ranges, in.nodes), in.ofApps, health.Jobs(*s, in.jobs, in.keyspaces),
 		)...),

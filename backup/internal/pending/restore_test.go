@@ -140,7 +140,7 @@ func TestWhatIsLeftOut(t *testing.T) {
 		err := feedread.Records(s.ctx, reader, feedread.Request{Span: keys.KeyspaceSpan(s.id("orders")), To: 1}, nil)
 		require.ErrorAs(t, err, new(*feedread.NoRecordsError))
 
-		other := emptyShop(t)
+		other := emptyShop(t, locustest.Permissions())
 		for _, c := range []struct {
 			o       backup.RestoreOptions
 			omitted string

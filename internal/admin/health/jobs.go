@@ -32,7 +32,7 @@ func Jobs(s client.Status, jobs []client.JobStatus, keyspaces []client.KeyspaceI
 			failed = append(failed, j.ID)
 		case j.State == client.JobRunning && j.Lag > longLag:
 			behind = append(behind, j.ID)
-		case j.State != client.JobPaused:
+		case j.State != client.JobPaused, j.AwaitsResume: // RestoredJobs reports the latter
 		case j.Err != nil:
 			stuck = append(stuck, j.ID)
 		case j.Kind != client.JobOnKeys && j.Kind != client.JobSchedule && j.Kind != client.JobQuery:
@@ -41,11 +41,8 @@ func Jobs(s client.Status, jobs []client.JobStatus, keyspaces []client.KeyspaceI
 	}
 	var lines []string
 	add := func(ids []string, text string) {
-		if len(ids) > namedJobs {
-			ids = append(ids[:namedJobs], fmt.Sprintf("and %d more", len(ids)-namedJobs))
-		}
 		if len(ids) > 0 {
-			lines = append(lines, fmt.Sprintf(text, strings.Join(ids, ", ")))
+			lines = append(lines, fmt.Sprintf(text, someOf(ids)))
 		}
 	}
 	add(keeping, `while these are held up, deleting frees no space in any keyspace: %s; "locus job show ID" says why; `+
@@ -56,6 +53,28 @@ func Jobs(s client.Status, jobs []client.JobStatus, keyspaces []client.KeyspaceI
 	add(orphaned, "failed because their keyspace was replaced: %s; restart the process of a sink, and create other jobs again")
 	add(failed, `failed within the last 7 days: %s; "locus job show ID" says why`)
 	return warning("jobs", lines)
+}
+
+// RestoredJobs names the jobs that a restore has left paused. A cluster that has any is not healthy.
+func RestoredJobs(jobs []client.JobStatus) string {
+	var ids []string
+	for _, j := range jobs {
+		if j.AwaitsResume {
+			ids = append(ids, j.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(`restored jobs wait for "locus job resume" or "locus job cancel" (%s)`, someOf(ids))
+}
+
+// someOf lists the first few ids.
+func someOf(ids []string) string {
+	if len(ids) > namedJobs {
+		ids = append(ids[:namedJobs], fmt.Sprintf("and %d more", len(ids)-namedJobs))
+	}
+	return strings.Join(ids, ", ")
 }
 
 // keepsHistory reports whether a job is held up, and meanwhile keeps stores from dropping deleted and overwritten data.

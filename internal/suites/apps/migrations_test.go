@@ -245,7 +245,7 @@ func TestAMigrationMeetsARestore(t *testing.T) {
 			return saved.ID
 		}
 		restore := func(id string) {
-			_, err := backup.Restore(t.Context(), c.DB, repo, id, backup.RestoreOptions{Keyspaces: []string{"blog"}, Replace: true})
+			_, err := backup.Restore(t.Context(), c.DB, repo, id, backup.RestoreOptions{Keyspaces: []string{"blog"}, Replace: true, PauseJobs: true})
 			require.NoError(t, err)
 		}
 

@@ -282,7 +282,7 @@ func TestRestoreOfAnApp(t *testing.T) {
 		require.Equal(t, "6 seats, 6 jobs", venueState(t, db, "venue"))
 
 		other := locustest.New(t).DB
-		restore(other, full.ID, backup.RestoreOptions{})
+		restore(other, full.ID, backup.RestoreOptions{PauseJobs: true})
 		runs(other, "venue", "first")
 		_, err = appclient.Resume(ctx, other, "venue")
 		require.NoError(t, err)

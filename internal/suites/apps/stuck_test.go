@@ -24,7 +24,7 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-var replaceShop = backup.RestoreOptions{Keyspaces: []string{"shop"}, Replace: true}
+var replaceShop = backup.RestoreOptions{Keyspaces: []string{"shop"}, Replace: true, PauseJobs: true}
 
 // deployWriter deploys an app whose procedure "mark" adds a row with the name of the code.
 func deployWriter(t *testing.T, db *client.DB, code string) {
@@ -321,7 +321,7 @@ func TestAnAppIsRestoredFromAnEarlierFollower(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
 		repo, err := backup.Open("testdata/backup-dd860307", backup.Options{})
 		require.NoError(t, err)
-		done, err := backup.Restore(t.Context(), c.DB, repo, "", backup.RestoreOptions{Keyspaces: []string{"shop"}})
+		done, err := backup.Restore(t.Context(), c.DB, repo, "", backup.RestoreOptions{Keyspaces: []string{"shop"}, PauseJobs: true})
 		require.NoError(t, err)
 		require.Empty(t, done.Omitted)
 		require.Equal(t, []string{"shop:do", "shop:tally"}, done.Functions)

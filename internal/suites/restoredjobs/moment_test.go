@@ -141,7 +141,7 @@ func TestAJobThatIsRestoredWhileTheLogRuns(t *testing.T) {
 		w.write(random, 10, "total")
 		resumed := w.now()
 		stop()
-		done, err := backup.Restore(w.Context(), w.db, w.repo, "", backup.RestoreOptions{At: paused, Replace: true})
+		done, err := backup.Restore(w.Context(), w.db, w.repo, "", backup.RestoreOptions{At: paused, Replace: true, PauseJobs: true})
 		require.NoError(w, err)
 		require.Regexp(w, "the backup lacks changes", done.Jobs)
 		w.restore(w, "", backup.RestoreOptions{At: resumed})

@@ -304,6 +304,7 @@ func TestJobsThatCannotContinue(t *testing.T) {
 		w.ok(w.db.CreateWindow(w.Context(), "window", client.Window{On: ks.All(), Size: time.Second, Into: w.keyspace("results")}))
 		notes := func(o backup.RestoreOptions) string {
 			o.Replace = true
+			o.PauseJobs = true
 			done, err := backup.Restore(w.Context(), w.db, w.repo, w.backup(), o)
 			require.NoError(w, err)
 			return fmt.Sprint(done.Jobs, done.Omitted)
@@ -325,7 +326,7 @@ func TestAJobThatHasLostChangesDoesNotContinue(t *testing.T) {
 		time.Sleep(61 * time.Minute)
 		fill(w, ks, "g2/", 1) // an idle store discards no history
 		time.Sleep(5 * time.Minute)
-		done, err := backup.Restore(w.Context(), w.db, w.repo, w.backup(), backup.RestoreOptions{Replace: true})
+		done, err := backup.Restore(w.Context(), w.db, w.repo, w.backup(), backup.RestoreOptions{Replace: true, PauseJobs: true})
 		require.NoError(w, err)
 		require.Regexp(w, "the backup lacks changes", done.Jobs)
 		require.ErrorContains(w, w.db.Job("orders").Resume(w.Context()), "--from-now")
@@ -342,7 +343,7 @@ func TestY8AnInterruptedRestoreLeavesTheChoice(t *testing.T) {
 		files, err := filepath.Glob(filepath.Join(w.dir, "*", id, "data", "[^p]*"))
 		require.NoError(w, err)
 		require.Len(w, files, 1)
-		done, err := backup.Restore(w.Context(), w.db, w.repo, id, backup.RestoreOptions{Replace: true, Checked: func(done, total int64) {
+		done, err := backup.Restore(w.Context(), w.db, w.repo, id, backup.RestoreOptions{Replace: true, PauseJobs: true, Checked: func(done, total int64) {
 			if done == total {
 				_ = os.Remove(files[0]) // the report may be repeated
 			}

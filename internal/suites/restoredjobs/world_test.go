@@ -159,6 +159,7 @@ func (w *world) backup() string {
 func (w *world) restore(from *world, id string, o backup.RestoreOptions) backup.Restored {
 	w.Helper()
 	o.Replace = true
+	o.PauseJobs = !o.ResumeJobs
 	done, err := backup.Restore(w.Context(), w.db, from.repo, id, o)
 	require.NoError(w, err)
 	require.NotEmpty(w, done.Jobs, "%v", done.Omitted)

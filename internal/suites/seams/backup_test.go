@@ -91,7 +91,7 @@ func runBackup(c *cell) error {
 	_, err = repository.Verify(c.ctx, id, backup.VerifyOptions{})
 	require.NoError(c, err)
 	_, err = backup.Restore(c.ctx, c.admin(), repository, id, backup.RestoreOptions{
-		Keyspaces: []string{c.row.name}, As: map[string]string{c.row.name: "backup-copy"},
+		Keyspaces: []string{c.row.name}, As: map[string]string{c.row.name: "backup-copy"}, PauseJobs: true,
 	})
 	require.NoError(c, err)
 	restored := c.admin().Keyspace("backup-copy")

@@ -264,25 +264,19 @@ func (s secured) testBackup(t *testing.T) {
 	for _, line := range []string{"user create kept", "user create eve", "grant read,write -k shop --to eve", "grant read -k k* --to kept"} {
 		succeeds(t, s.root, line)
 	}
-	require.Contains(t, succeeds(t, s.root, "backup create "+repo+" --init --users").err, "but not their tokens")
+	succeeds(t, s.root, "backup create "+repo+" --init --users")
 	for _, line := range []string{"user remove kept", "revoke write -k shop --from eve", "user limit eve --requests 5"} {
 		succeeds(t, s.root, line)
 	}
 	locus(t, s.withCertificate(t, "eve"), "restore", repo, "-k", "shop", "--as", "copy").fails(t, "only an administrator of the cluster")
-	restored := succeeds(t, s.root, "restore "+repo+" --users -k shop --as copy")
-	require.Contains(t, restored.err, "does not enable permissions")
-	require.Contains(t, restored.out, `
-  "eve": granted write on keyspace "shop"; replaced its limits
-  "kept": created, so certificates with this name are accepted; granted read on keyspace "k*"
-the data is of`)
-	succeeds(t, s.root, "user show kept")
+	succeeds(t, s.root, "restore "+repo+" --users -k shop --as copy")
+	require.NotZero(t, locus(t, s.root, "user", "show", "kept").code)
+	require.NotContains(t, succeeds(t, s.root, "user show eve").out, "write")
 
+	succeeds(t, s.root, "grant read -k trial-* --to eve")
 	succeeds(t, s.root, "revoke read -k shop --from eve")
-	var again struct {
-		Changes json.RawMessage `json:"user_changes"`
-	}
-	require.NoError(t, json.Unmarshal([]byte(succeeds(t, s.root, "restore "+repo+" --users -k shop --as again -o json").out), &again))
-	require.JSONEq(t, `[{"name":"eve","granted":["read on keyspace \"shop\""]}]`, string(again.Changes))
+	locus(t, s.root, "restore", repo, "-k", "shop", "--as", "trial-1").fails(t, `user "eve" has read on keyspace "trial-*"`)
+	succeeds(t, s.root, "restore "+repo+" -k shop --as trial-1 --widen-access")
 }
 
 func (s secured) testLockOut(t *testing.T) {

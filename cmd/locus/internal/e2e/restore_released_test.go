@@ -22,10 +22,7 @@ func TestReleasedBackup(t *testing.T) {
 		dir := "testdata/backup-" + commit + "/"
 		for _, repo := range [][]string{{dir + "plain"}, {dir + "encrypted", "--key-file", dir + "key"}} {
 			t.Run(repo[0], func(t *testing.T) {
-				env, restore := node(t), []string{"restore"}
-				if commit != "8f724f84" {
-					restore = append(restore, "--users")
-				}
+				env, restore := node(t), []string{"restore", "--pause-jobs"}
 				for _, command := range [][]string{{"backup", "verify"}, restore} {
 					got := locus(t, env, append(command, repo...)...)
 					require.Zero(t, got.code, got.err)

@@ -121,7 +121,7 @@ func TestWindowCommand(t *testing.T) {
 			return strings.Contains(locus(t, env, "job", "resume", "w").err, "cancel the job, and create it again")
 		}, time.Minute, 100*time.Millisecond)
 
-		require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace").out, "restored window w on default, paused")
+		require.Contains(t, locus(t, env, "restore", repository, "-k", "stats", "--replace", "--pause-jobs").out, "restored window w on default, paused")
 		locus(t, env, "job", "resume", "w").fails(t, "restored from a backup")
 		locus(t, env, "delete", "x%2Fy/2001-01-01T10:00:00Z", "-k", "stats").is(t, "")
 		locus(t, env, "job", "resume", "w", "--existing").is(t, "")
@@ -129,8 +129,13 @@ func TestWindowCommand(t *testing.T) {
 
 		locus(t, env, "backup", "create", repository)
 		locus(t, env, "restore", repository, "--resume-jobs", "--no-jobs").fails(t, "can't be combined")
-		require.Contains(t, locus(t, env, "restore", repository, "--replace").out, `paused: "locus job resume w" within an hour continues where it was`)
+		locus(t, env, "restore", repository, "--replace").fails(t, "keyspace default has the window w: choose")
+		require.Contains(t, locus(t, env, "restore", repository, "--replace", "--pause-jobs").out, `paused: "locus job resume w" within an hour continues where it was`)
+		checked := locus(t, env, "status", "--wait", "--check")
+		require.Equal(t, 1, checked.code)
+		require.Contains(t, checked.out, `restored jobs wait for "locus job resume" or "locus job cancel" (w)`)
 		require.Contains(t, locus(t, env, "restore", repository, "--replace", "--resume-jobs").out, "restored window w on default, running")
+		require.Zero(t, locus(t, env, "status", "--wait", "--check").code)
 	})
 }
 

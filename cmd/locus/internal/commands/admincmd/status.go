@@ -181,7 +181,7 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 			failed = health.Join(failed, health.Failed("the list of jobs", err), down)
 		}
 		doubted := health.Doubt(st, nodes)
-		missing := health.Join(health.Missing(doubted, nodes), failed)
+		missing := health.Join(health.Missing(doubted, nodes), failed, health.RestoredJobs(jobs))
 		warnings := slices.Concat(health.Warnings(st, ranges, nodes), ofApps, health.Jobs(st, jobs, keyspaces))
 		err = printStatus(env, doubted, nodes, missing, append(warnings, ownCertificate(env)...))
 		if err == nil && st.LocalView != nil { // scripts take success to mean that the cluster answers

@@ -55,7 +55,7 @@ func backupCreate(env *cli.Env) *cobra.Command {
 		Use: "create REPO", Short: "Back up all keyspaces at one timestamp",
 		Long: `Save all keyspaces, or with -k one or several (-k orders,users), as they are at one timestamp: their records with expiry
 times, their options, the active WebAssembly functions, triggers, schedules, windows, tasks and undelivered messages. Sinks
-and other jobs are named and left out. Writes continue meanwhile.
+and other jobs are named and left out. An administrator's backup also has the users, without tokens. Writes continue meanwhile.
 
 REPO is a directory, or s3://BUCKET/FOLDER with credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and a server other
 than Amazon's in AWS_ENDPOINT_URL, or both in the profile AWS_PROFILE. The first backup creates it with --init. Leave that
@@ -89,7 +89,7 @@ func (o *backupOptions) declare(c *cobra.Command) (chosen func() []string) {
 	c.Flags().IntVar(&o.keep, "keep", 0, "delete older backups of the same keyspaces beyond this number; default: none")
 	c.Flags().BoolVar(&o.init, "init", false, "create the repository for its first backup")
 	c.Flags().BoolVar(&o.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
-	c.Flags().BoolVar(&o.users, "users", false, "also save all users with their grants and limits, but not their tokens")
+	c.Flags().BoolVar(&o.users, "users", false, "fail unless the users can be saved, which needs an administrator")
 	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces to exclude from a backup of all keyspaces: NAME,...")
 	c.Flags().Float64Var(&o.rate, "rate", 0, "read rate limit of a full backup in MB per second; default: no limit")
 	return keyspacesFlag(c)
@@ -204,9 +204,6 @@ func printBackup(env *cli.Env, repo *backup.Repository, i backup.Info, deleted [
 	}
 	if len(i.Jobs) > 0 {
 		fmt.Fprintf(env.Err, "saved the definitions of jobs: %s\n", strings.Join(i.Jobs, ", "))
-	}
-	if i.Users {
-		fmt.Fprintln(env.Err, "saved the users with their grants and limits, but not their tokens")
 	}
 	printOmitted(env, i.Omitted)
 	if len(deleted) > 0 {

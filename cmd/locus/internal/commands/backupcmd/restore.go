@@ -20,15 +20,9 @@ import (
 // restoreFlags holds the flags of "restore".
 type restoreFlags struct {
 	repositoryFlags
-	as      string
-	exclude []string
-	at      momentFlag
-	replace bool
-	noJobs  bool
-	noRules bool
-	users   bool
-
-	resumeJobs bool
+	backup.RestoreOptions
+	as string
+	at momentFlag
 }
 
 // momentFlag is a time, or "newest".
@@ -64,12 +58,17 @@ unavailable, nobody knows its locks: stop the programs that hold one first.
 Records that have expired since the backup are left out. Without -k the active version of each function is restored, if
 the cluster has none of its name; it gets a new number.
 
-Triggers, schedules and windows are restored paused: "locus job resume" or --resume-jobs continues them exactly once. Sinks
-and other jobs are not in a backup, and the restore names those that the keyspaces had. Tasks and undelivered messages
+If the keyspaces have triggers, schedules or windows, a choice is required. --resume-jobs continues them exactly once.
+--pause-jobs leaves that to "locus job resume", and "locus status --check" fails until then. Sinks and other jobs are not in
+a backup, and the restore names those that the keyspaces had. Unless --no-jobs is given, tasks and undelivered messages
 continue at once, except in a keyspace that gets another name.
 
+A restore is refused if somebody could then reach data that was closed to them. A restore of all keyspaces of another cluster
+creates the users that this one has never had, without tokens, and without grants that would reach other keyspaces. It
+changes no other user.
+
 To undo changes within a keyspace, see "locus rewind". For ranges that have lost their majority, see "locus recover".`,
-		Example: "  locus restore /mnt/backups/locus\n" +
+		Example: "  locus restore /mnt/backups/locus --resume-jobs\n" +
 			"  locus restore /mnt/backups/locus --at 2026-12-18T09:41:00Z --replace\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
 			"  locus restore /mnt/backups/locus -k orders --as orders-test",
@@ -79,12 +78,14 @@ To undo changes within a keyspace, see "locus rewind". For ranges that have lost
 	chosen := keyspacesFlag(c)
 	c.Flags().Var(&f.at, "at", `restore the data as of this time: -15m, 2026-01-01T00:00:00Z, a timestamp, or "newest"`)
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
-	c.Flags().StringSliceVar(&f.exclude, "exclude", nil, "keyspaces to exclude from a restore of all keyspaces: NAME,...")
-	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
-	c.Flags().BoolVar(&f.noRules, "no-rules", false, "ignore the placement rules in the backup, also strict ones")
-	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
-	c.Flags().BoolVar(&f.resumeJobs, "resume-jobs", false, "resume the triggers, schedules and windows that were running and can continue")
-	c.Flags().BoolVar(&f.users, "users", false, "also add the backup's users, grants and limits; does not enable permissions")
+	c.Flags().StringSliceVar(&f.Exclude, "exclude", nil, "keyspaces to exclude from a restore of all keyspaces: NAME,...")
+	c.Flags().BoolVar(&f.Replace, "replace", false, "drop existing keyspaces with the same names")
+	c.Flags().BoolVar(&f.NoRules, "no-rules", false, "ignore the placement rules in the backup, also strict ones")
+	c.Flags().BoolVar(&f.NoJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
+	c.Flags().BoolVar(&f.ResumeJobs, "resume-jobs", false, "resume the triggers, schedules and windows that were running and can continue")
+	c.Flags().BoolVar(&f.PauseJobs, "pause-jobs", false, "leave triggers, schedules and windows paused, as for a drill")
+	c.Flags().BoolVar(&f.Users, "users", false, "create the backup's users also with -k, or if removals are not known")
+	c.Flags().BoolVar(&f.WidenAccess, "widen-access", false, "restore even if that opens data that was closed")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		o, err := f.options(chosen())
 		if err != nil {
@@ -106,11 +107,9 @@ To undo changes within a keyspace, see "locus rewind". For ranges that have lost
 }
 
 func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
-	o := backup.RestoreOptions{Keyspaces: keyspaces, Exclude: f.exclude, Replace: f.replace, NoJobs: f.noJobs, NoRules: f.noRules, Users: f.users, As: map[string]string{}}
-	o.ResumeJobs = f.resumeJobs
-	if f.resumeJobs && f.noJobs {
-		return o, errors.New("--resume-jobs can't be combined with --no-jobs")
-	}
+	o := f.RestoreOptions
+	o.Keyspaces = keyspaces
+	o.As = map[string]string{}
 	if f.as == "" {
 		return o, nil
 	}
@@ -135,8 +134,6 @@ type RestoredJSON struct {
 	Jobs      []backup.RestoredJob   `json:"jobs,omitempty"`
 	Users     []string               `json:"users,omitempty"`
 	Omitted   []backup.Omission      `json:"omitted,omitempty"`
-
-	UserChanges []userChangeJSON `json:"user_changes,omitempty"`
 }
 
 type RestoredKeyspaceJSON struct {
@@ -185,7 +182,7 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 			"locus keyspace rename " + strings.Join(pairs, " ") + " --replace")
 	}
 	if len(done.Users) > 0 {
-		reporter.Note(`a restore does not enable permissions or bring back tokens: see "locus auth status" and "locus token create"`)
+		reporter.Note(`backups have no tokens: make new ones with "locus token create"`)
 	}
 	if len(done.Pending) > 0 {
 		reporter.Note(fmt.Sprintf("the users are pending on the stores %v, until their nodes reach the placement driver", done.Pending))
@@ -206,7 +203,6 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 	for _, k := range r.Keyspaces {
 		out.Keyspaces = append(out.Keyspaces, RestoredKeyspaceJSON(k))
 	}
-	out.UserChanges = toUserChangesJSON(r.UserChanges)
 	if env.JSON() {
 		return output.JSON(env.Out, out)
 	}
@@ -231,7 +227,7 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 		}
 	}
 	if len(r.Users) > 0 {
-		if _, err := fmt.Fprintf(env.Out, "restored users: %s\n%s", strings.Join(r.Users, ", "), userChangesText(out.UserChanges)); err != nil {
+		if _, err := fmt.Fprintf(env.Out, "restored users: %s\n", strings.Join(r.Users, ", ")); err != nil {
 			return err
 		}
 	}
