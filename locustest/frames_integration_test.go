@@ -38,7 +38,7 @@ func TestAMovedStreamEndsLikeAnyOther(t *testing.T) {
 					require.NoError(t, err)
 				}
 				moved, stayed := open(t, c, o).Keyspace(name), open(t, c, o).Keyspace(name)
-				move(t, c.Nodes[0], moved)
+				move(t, c, c.Nodes[0], moved)
 				put(t, stayed, "v")
 
 				switch what {
@@ -56,7 +56,7 @@ func TestAMovedStreamEndsLikeAnyOther(t *testing.T) {
 				}
 				require.NoError(t, err)
 				time.Sleep(time.Second)
-				require.Zero(t, framedStreams(t, c.Nodes[0]))
+				require.Zero(t, framedStreams(t, c, c.Nodes[0]))
 
 				_, want := stayed.Put(ctx, []byte("k"), nil)
 				_, got := moved.Put(ctx, []byte("k"), nil)
@@ -75,14 +75,14 @@ func TestRateLimitsApplyToFrames(t *testing.T) {
 		ks := c.User(t, "ann", client.Grant{Permission: client.PermissionWrite, Keyspace: name}).Keyspace(name)
 		_, err := c.DB.Auth().SetLimits(t.Context(), "ann", client.UserLimits{RequestsPerSecond: 5})
 		require.NoError(t, err)
-		move(t, c.Nodes[0], ks)
+		move(t, c, c.Nodes[0], ks)
 
 		began := time.Now()
 		for range 30 {
 			put(t, ks, "v")
 		}
 		require.Greater(t, time.Since(began), 4*time.Second)
-		require.Equal(t, 1, framedStreams(t, c.Nodes[0]))
+		require.Equal(t, 1, framedStreams(t, c, c.Nodes[0]))
 	})
 }
 
@@ -92,7 +92,7 @@ func TestAStoppingNodeAnswersOnTheSideConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t)
 		n, ks := c.Nodes[0], c.Keyspace(t)
-		move(t, n, ks)
+		move(t, c, n, ks)
 		n.SetSyncDelay(200500 * time.Microsecond) // it ends between two looks of the stopping node
 		var stopping sync.WaitGroup
 		defer stopping.Wait()
@@ -110,7 +110,7 @@ func TestADrainedNodeAnswersOnTheSideConnection(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(3))
 		ks := c.Keyspace(t)
 		n := leaseholder(t, c, ks)
-		move(t, n, ks)
+		move(t, c, n, ks)
 		drained := make(chan error, 1)
 		go func() { drained <- c.DB.DrainNode(t.Context(), client.StoreID(n.StoreID())) }()
 		for len(drained) == 0 {
@@ -137,19 +137,19 @@ func TestSideConnectionsUseTheClientsTLS(t *testing.T) {
 			assert.Equal(t, named.ServerName, s.ServerName)
 			return nil
 		}
-		move(t, n, open(t, c, client.Options{TLS: named, Token: client.StaticToken(token)}).Keyspace(name))
+		move(t, c, n, open(t, c, client.Options{TLS: named, Token: client.StaticToken(token)}).Keyspace(name))
 
 		// The certificate is renewed before it expires. The next stream has the new one, and so has its side connection.
 		files, err := c.Certificate("ann", time.Minute)
 		require.NoError(t, err)
 		ks := open(t, c, client.Options{TLSFiles: files}).Keyspace(name)
-		move(t, n, ks)
+		move(t, c, n, ks)
 		renewed, err := c.Certificate("ann", time.Hour)
 		require.NoError(t, err)
 		require.NoError(t, os.Rename(renewed.Cert, files.Cert))
 		require.NoError(t, os.Rename(renewed.Key, files.Key))
 		time.Sleep(2 * time.Minute)
-		move(t, n, ks)
+		move(t, c, n, ks)
 	})
 }
 
@@ -164,8 +164,8 @@ func TestFaultsActOnSideConnections(t *testing.T) {
 			put(t, ks, "v")
 			return time.Since(began)
 		}
-		move(t, n, ks)
-		require.Equal(t, 3, framedStreams(t, n), "the client's stream and two for Raft")
+		move(t, c, n, ks)
+		require.Equal(t, 3, framedStreams(t, c, n), "the client's stream and two for Raft")
 
 		link := c.ClientLink(n)
 		link.Delay(20 * time.Millisecond)
@@ -182,8 +182,8 @@ func TestFaultsActOnSideConnections(t *testing.T) {
 
 		link.Drop()
 		time.Sleep(10 * time.Millisecond)
-		require.Equal(t, 2, framedStreams(t, n))
-		move(t, n, ks)
+		require.Equal(t, 2, framedStreams(t, c, n))
+		move(t, c, n, ks)
 
 		n.Crash()
 		require.Less(t, timed(), 5*time.Second)

@@ -29,11 +29,15 @@ func open(t *testing.T, c *locustest.Cluster, o client.Options) *client.DB {
 }
 
 // framedStreams returns the gauge locus_framed_streams of a node.
-func framedStreams(t *testing.T, n *locustest.Node) int {
+func framedStreams(t *testing.T, c *locustest.Cluster, n *locustest.Node) int {
 	t.Helper()
 	web := simnet.HTTPClient(t)
 	defer web.CloseIdleConnections()
-	resp, err := web.Get("http://" + n.HTTPAddr() + "/metrics")
+	address := n.HTTPAddr()
+	if !n.Options.Insecure {
+		address = ":" + c.Token(t, "monitor") + "@" + address // the token is the password
+	}
+	resp, err := web.Get("http://" + address + "/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -44,13 +48,13 @@ func framedStreams(t *testing.T, n *locustest.Node) int {
 }
 
 // move writes the key "k" until the client's stream to a node has moved to a side connection.
-func move(t *testing.T, n *locustest.Node, ks *client.Keyspace) {
+func move(t *testing.T, c *locustest.Cluster, n *locustest.Node, ks *client.Keyspace) {
 	t.Helper()
-	before := framedStreams(t, n)
+	before := framedStreams(t, c, n)
 	for range 40 {
 		put(t, ks, "v")
 	}
-	require.Greater(t, framedStreams(t, n), before)
+	require.Greater(t, framedStreams(t, c, n), before)
 }
 
 // Rule U31.
@@ -61,7 +65,7 @@ func TestFramesAreCheckedAndCounted(t *testing.T) {
 		name := c.Keyspace(t).Name()
 		db := c.User(t, "ann", client.Grant{Permission: client.PermissionWrite, Keyspace: name, Prefix: []byte("k")})
 		ks := db.Keyspace(name)
-		move(t, c.Nodes[0], ks)
+		move(t, c, c.Nodes[0], ks)
 
 		requests := func() uint64 {
 			list, err := c.DB.Activities(ctx, client.ActivityFilter{Owner: "ann", Kind: client.ActivityConnection})
@@ -79,7 +83,7 @@ func TestFramesAreCheckedAndCounted(t *testing.T) {
 
 		_, err := ks.Put(ctx, []byte("other"), nil)
 		require.ErrorIs(t, err, client.ErrPermission)
-		require.Equal(t, 1, framedStreams(t, c.Nodes[0]))
+		require.Equal(t, 1, framedStreams(t, c, c.Nodes[0]))
 	})
 }
 
@@ -164,12 +168,12 @@ func TestAClientLeavesASilentSideConnection(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := locustest.New(t)
 			ks, side := lossyClient(t, c, client.RetryOptions{})
-			require.Equal(t, 1, framedStreams(t, c.Nodes[0]))
+			require.Equal(t, 1, framedStreams(t, c, c.Nodes[0]))
 			side.muted.Store(true)
 			putWithOneRetry(t, ks, 3*time.Second)
 
 			time.Sleep(time.Minute)
-			require.Zero(t, framedStreams(t, c.Nodes[0]))
+			require.Zero(t, framedStreams(t, c, c.Nodes[0]))
 		})
 	})
 

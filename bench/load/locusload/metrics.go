@@ -26,7 +26,7 @@ func (c Cache) Since(before Cache) (rate float64, ok bool) {
 }
 
 // ReadCache adds the metrics of all nodes. It returns false if a node lacks them, or if its metrics can't be read from
-// here, because they are served on loopback only.
+// here, because they are served on loopback only or need a token.
 func ReadCache(ctx context.Context, db *client.DB) (Cache, bool) {
 	nodes, err := db.Nodes(ctx)
 	if err != nil {

@@ -84,11 +84,15 @@ func increment(_ context.Context, tx txn.Tx, nodes []int) (int, error) {
 }
 
 // framedStreams returns the gauge locus_framed_streams of a node.
-func framedStreams(t *testing.T, n *locustest.Node) int {
+func framedStreams(t *testing.T, c *locustest.Cluster, n *locustest.Node) int {
 	t.Helper()
 	web := simnet.HTTPClient(t)
 	defer web.CloseIdleConnections()
-	resp, err := web.Get("http://" + n.HTTPAddr() + "/metrics")
+	address := n.HTTPAddr()
+	if !n.Options.Insecure {
+		address = ":" + c.Token(t, "monitor") + "@" + address // the token is the password
+	}
+	resp, err := web.Get("http://" + address + "/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -119,7 +123,7 @@ func onBothWires(t *testing.T, test func(t *testing.T, prepare func(*locustest.C
 				}
 				streams := 0
 				for _, i := range nodes {
-					streams += framedStreams(t, c.Nodes[i])
+					streams += framedStreams(t, c, c.Nodes[i])
 				}
 				require.GreaterOrEqual(t, streams, 3*len(nodes), "two for Raft on each node, and one with the requests")
 			})
