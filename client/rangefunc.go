@@ -41,7 +41,7 @@ func NewRangeFunc[In, Out any](name string, opts ...FuncOption) RangeFunc[In, Ou
 }
 
 // InTable returns a handle whose function sees only the records of one table in its span: "seats" for the table
-// "tickets:seats". It sees neither other tables nor index entries and queues. It needs cluster version 18.
+// "tickets:seats". It sees neither other tables nor index entries and queues. A run over partitioned tables needs it.
 func (f RangeFunc[In, Out]) InTable(name string) RangeFunc[In, Out] {
 	f.table = name
 	return f

@@ -11,8 +11,6 @@ const (
 		"pass the time in the argument"
 	Random = "it draws random values before it has records, and gets the same ones in each part of the span; " +
 		"draw them for each record"
-	Tables = "the span also holds the index entries and definitions of its tables; " +
-		"select one table, as with --table or RangeFunc.InTable"
 )
 
 // limit keeps the warnings within the 4 KiB that proxies allow for the headers of a response.
@@ -31,6 +29,6 @@ func Merge(list []string, more ...string) []string {
 // Public returns those warnings of a list that a caller may see without permission to read the records.
 func Public(list []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(w string) bool {
-		return w != Clock && w != Random && w != Tables
+		return w != Clock && w != Random
 	})
 }

@@ -71,7 +71,7 @@ func TestTableFlags(t *testing.T) {
 		a = succeeds(t, s.root, `fn run find "" --stream --table box:seats --partition 7`)
 		require.Equal(t, []int{2, 2}, []int{strings.Count(a.out, "\n"), strings.Count(a.out, "seats")}, a.out)
 		require.NotContains(t, a.err, "warning")
-		require.Contains(t, succeeds(t, s.root, `fn run find "" --stream -k box`).err, "also holds the index entries")
+		locus(t, s.root, "fn", "run", "find", `""`, "--stream", "-k", "box").fails(t, "also holds the index entries")
 		a = succeeds(t, s.root, `fn run find "" --stream --table box:seats`)
 		require.Empty(t, a.err)
 		require.Equal(t, strings.Count(succeeds(t, s.root, "scan --table box:seats").out, "\n"), strings.Count(a.out, "\n"))

@@ -19,7 +19,7 @@ import (
 // the version.
 type Reducer struct {
 	Function Function
-	Warnings []string // about the span, and from the steps on this node
+	Warnings []string // from the steps on this node
 	codec    udf.Codec
 	arg      []byte
 	span     *locuspb.Span
@@ -34,6 +34,12 @@ type Reducer struct {
 // Reducer resolves the function of a run, and refuses a function that the request can't run. The caller must call
 // count and release the function.
 func (f *Manager) Reducer(ctx context.Context, req *locuspb.RunRequest, version uint32) (*Reducer, error) {
+	isQuery := strings.HasPrefix(req.Function, "locus.") // a query selects a table by a condition
+	if req.Table == "" && !isQuery && f.mixesTables(api.SpanFromProto(req.Span)) {
+		return nil, &api.InvalidArgumentError{Reason: "the span also holds the index entries and definitions of its tables; " +
+			"select one table, as with --table or RangeFunc.InTable"}
+	}
+
 	fn, err := f.Resolve(ctx, req.Function, version)
 	if err != nil {
 		return nil, err
@@ -46,11 +52,7 @@ func (f *Manager) Reducer(ctx context.Context, req *locuspb.RunRequest, version 
 		fn.Release()
 		return nil, err
 	}
-	r := &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, accounts: f.accounts, logs: &f.Logs, name: req.Function}
-	if req.Table == "" && !strings.HasPrefix(req.Function, "locus.") && f.mixesTables(api.SpanFromProto(req.Span)) { // queries select a table by a condition
-		r.Warnings = []string{warning.Tables}
-	}
-	return r, nil
+	return &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, accounts: f.accounts, logs: &f.Logs, name: req.Function}, nil
 }
 
 // mixesTables reports whether a span in a keyspace of partitioned tables reaches beyond one table of one partition.
