@@ -65,6 +65,19 @@ func (s *restorer) checkAccess(ctx context.Context) error {
 	return nil
 }
 
+// CheckAccess returns ErrWidensAccess if copying the moment's keyspaces to another cluster, under their own names, would
+// open data that was closed. It needs an administrator of that cluster.
+func (m *Moment) CheckAccess(ctx context.Context, db *client.DB) error {
+	s := &restorer{Moment: m, db: db}
+	for _, k := range m.manifest.Keyspaces {
+		s.targets = append(s.targets, &target{keyspace: k, name: k.Name})
+	}
+	if err := s.readUsers(ctx); err != nil {
+		return err
+	}
+	return s.checkAccess(ctx)
+}
+
 // widenedBy returns a grant that allows a user more in the restored keyspace than former did in the original one.
 func (t *target) widenedBy(u client.User, former []client.Grant) (client.Grant, bool) {
 	for _, g := range u.Grants {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -277,6 +278,13 @@ func (s secured) testBackup(t *testing.T) {
 	succeeds(t, s.root, "revoke read -k shop --from eve")
 	locus(t, s.root, "restore", repo, "-k", "shop", "--as", "trial-1").fails(t, `user "eve" has read on keyspace "trial-*"`)
 	succeeds(t, s.root, "restore "+repo+" -k shop --as trial-1 --widen-access")
+
+	open := node(t)
+	succeeds(t, open, "keyspace create shop")
+	id := regexp.MustCompile(`\d{8}T\d{6}Z-\w+`).FindString(succeeds(t, open, "backup list "+repo).out)
+	rewind := "rewind -k shop --apply --repository " + repo + " --backup " + id
+	locus(t, open, strings.Fields(rewind)...).fails(t, "would open data that was closed")
+	succeeds(t, open, rewind+" --widen-access")
 }
 
 func (s secured) testLockOut(t *testing.T) {
