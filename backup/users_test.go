@@ -147,7 +147,8 @@ func TestO23NoRevocationIsUndone(t *testing.T) {
 func TestO23UnknownRemovals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, other, repo := startCluster(t, 1), startCluster(t, 1), openDir(t)
+		db, other := startCluster(t, 1), startCluster(t, 1)
+		repo := openDir(t)
 		changed(t)(db.Auth().CreateUser(t.Context(), "bob"))
 		id := backUpAll(t, db, repo).ID
 		require.Equal(t, []string{"bob"}, mustRestore(t, other, repo, id, RestoreOptions{}).Users)
