@@ -29,7 +29,11 @@ func (k *Keyspace) Split(ctx context.Context, key []byte) (Split, error) {
 	if err != nil {
 		return Split{}, public(err, k)
 	}
-	m, err := call(ctx, k.db, false, rpc(service.SplitRange, &locuspb.SplitRangeRequest{Key: l.Encode(key)}))
+	return k.splitAt(ctx, l.Encode(key))
+}
+
+func (k *Keyspace) splitAt(ctx context.Context, global []byte) (Split, error) {
+	m, err := call(ctx, k.db, false, rpc(service.SplitRange, &locuspb.SplitRangeRequest{Key: global}))
 	if err != nil {
 		return Split{}, public(err, k)
 	}
@@ -56,7 +60,7 @@ func (db *DB) SplitRange(ctx context.Context, id RangeID) (Split, error) {
 	if err != nil {
 		return Split{}, err
 	}
-	return ks.Split(ctx, key)
+	return ks.splitAt(ctx, key)
 }
 
 // findRange describes one range. It lists all only if the placement driver can't explain that one: the driver may be of
@@ -77,7 +81,7 @@ func (db *DB) findRange(ctx context.Context, id RangeID) (RangeInfo, error) {
 	return ranges[i], nil
 }
 
-// middle is a key in the middle of a range, in a group that does not begin the range.
+// middle is the shortest global key between two groups in the middle of a range.
 func (k *Keyspace) middle(ctx context.Context, r RangeInfo) ([]byte, error) {
 	l, err := k.resolve(ctx)
 	if err != nil {
@@ -85,11 +89,17 @@ func (k *Keyspace) middle(ctx context.Context, r RangeInfo) ([]byte, error) {
 	}
 	start := append(keys.KeyspacePrefix(l.ID), r.Start...)
 	var s sample
+	previous, separator := start, start // the latter precedes the current group
 	for item, err := range k.Scan(ctx, k.RangeSpan(r), KeysOnly()) {
 		if err != nil {
 			return nil, err
 		}
-		s.add(item.Key, bytes.Compare(l.SplitKey(l.Encode(item.Key)), start) > 0)
+		key := l.Encode(item.Key)
+		if bytes.Compare(l.SplitKey(key), previous) > 0 {
+			separator = l.Separator(previous, key)
+		}
+		previous = key
+		s.add(separator, bytes.Compare(separator, start) > 0)
 	}
 	if len(s.keys) == 0 {
 		return nil, &InvalidArgumentError{Reason: fmt.Sprintf("range %s can't be split: it has fewer than two groups of keys", ids.RangeID(r.ID))}

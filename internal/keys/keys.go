@@ -118,6 +118,16 @@ func (l Layout) splitGlobal(global []byte) (group []byte, shared bool) {
 // SplitKey moves a wanted split point down to the start of its group, so that no group is separated.
 func (l Layout) SplitKey(global []byte) []byte { return l.GroupOf(global) }
 
+// Separator returns the shortest split key that is above one global key and not above the group of another. Boundaries are
+// seen more widely than records, and outlast them. REQUIRES: below is less than the group of key.
+func (l Layout) Separator(below, key []byte) []byte {
+	group, n := l.GroupOf(key), l.HeaderLen()
+	for n < len(group) && bytes.Compare(group[:n], below) <= 0 {
+		n++
+	}
+	return group[:min(n, len(group))]
+}
+
 // Span is the global span of all user keys in [start, end) of a range-partitioned keyspace; nil bounds
 // are the keyspace's own. A hash keyspace has no ordered user span: use All or GroupSpan.
 func (l Layout) Span(start, end []byte) Span {

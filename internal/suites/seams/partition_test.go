@@ -92,12 +92,12 @@ func TestALargePartitionIsReported(t *testing.T) {
 		ranges, err := box.Ranges(ctx)
 		require.NoError(t, err)
 		require.Len(t, ranges, 3)
-		require.Equal(t, tuple.MustPack("acme"), ranges[1].Start)
+		require.Equal(t, tuple.MustPack("acme")[:3], ranges[1].Start, "the shortest key above abel")
 		nodes, err := c.DB.Nodes(ctx)
 		require.NoError(t, err)
 		require.NotNil(t, nodes[0].Alerts)
 		use := nodes[0].Alerts.Limits[0]
-		require.Equal(t, fmt.Sprintf(`bytes of a group: partition ("acme") of box, range %d`, ranges[1].ID), use.Name+": "+use.Object)
+		require.Equal(t, fmt.Sprintf(`bytes of a group: range %d of box`, ranges[1].ID), use.Name+": "+use.Object)
 		require.EqualValues(t, 4<<20, use.Max)
 		require.Less(t, use.Used, use.Max, "the warning precedes the limit")
 

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"bytes"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -303,6 +304,15 @@ func (l *Tracker) Proposal(info raftstore.RangeInfo, layout keys.Layout) *locusp
 	if wish.Key = lastingSplit(sampled, info.Descriptor.Span, layout); wish.Key == nil {
 		return nil
 	}
+
+	// Any key above the nearest sample on the left divides the load in the same way.
+	below := info.Descriptor.Span.Start
+	for _, key := range sampled {
+		if bytes.Compare(below, key) < 0 && bytes.Compare(key, wish.Key) < 0 {
+			below = key
+		}
+	}
+	wish.Key = layout.Separator(below, wish.Key)
 	return wish
 }
 

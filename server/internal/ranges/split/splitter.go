@@ -14,10 +14,10 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/ranges/load"
-	"github.com/locuskv/locus/tuple"
 )
 
 // measurePause is how long a range is left alone after it could not be measured.
@@ -153,45 +153,46 @@ func (s *Splitter) measured(i raftstore.RangeInfo, limit uint64, m raftstore.Mea
 	default:
 		// The range is split before or after the group in the middle. One of these sides may be empty.
 		group := l.GroupSpanOf(m.Middle)
-		s.boundary(i, m, []candidate{
-			{group.Start, keys.Span{Start: i.Descriptor.Span.Start, End: group.Start}},
-			{group.End, keys.Span{Start: group.End, End: i.Descriptor.Span.End}},
-		})
+		s.boundary(i, l, m, [][]byte{group.Start, group.End})
 	}
 }
 
 // errNotDivisible says that the keyspace was dropped during the measurement.
 var errNotDivisible = &api.InvalidArgumentError{Reason: "the range no longer belongs to a keyspace"}
 
-// candidate is a key where a range could be split, and the part of the range that the split would cut off, which must
-// hold a record.
-type candidate struct {
-	key []byte
-	off keys.Span
-}
-
-// boundary chooses the first candidate that cuts off at least one record.
-func (s *Splitter) boundary(i raftstore.RangeInfo, m raftstore.Measure, rest []candidate) {
-	for len(rest) > 0 && (rest[0].key == nil || rest[0].off.Empty() || !i.Descriptor.Span.ContainsSpan(rest[0].off)) {
-		rest = rest[1:]
-	}
-	if len(rest) == 0 {
+// boundary finds the first candidate with records on both sides, and chooses the shortest key between the nearest two.
+func (s *Splitter) boundary(i raftstore.RangeInfo, l keys.Layout, m raftstore.Measure, candidates [][]byte) {
+	span := i.Descriptor.Span
+	if len(candidates) == 0 {
 		s.finishMeasure(i, m, nil, nil)
 		return
 	}
-	req := &locuspb.Request{
-		RangeId: uint64(i.Descriptor.ID), BoundsEpoch: i.Descriptor.Epoch.Bounds,
-		Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{Span: api.SpanToProto(rest[0].off), Limit: 1, KeysOnly: true}},
-	}
-	s.store.Do(req, 0, func(resp *locuspb.Response) {
-		switch {
-		case resp.Error != nil:
-			s.finishMeasure(i, m, nil, api.FromProto(resp.Error))
-		case resp.GetScan().GetRecords() > 0:
-			s.finishMeasure(i, m, rest[0].key, nil)
-		default:
-			s.boundary(i, m, rest[1:])
+
+	// nearest passes on the first key of a scan. If there is none, it tries the next candidate.
+	nearest := func(side keys.Span, reverse bool, then func(key []byte)) {
+		if candidates[0] == nil || side.Empty() || !span.ContainsSpan(side) {
+			s.boundary(i, l, m, candidates[1:])
+			return
 		}
+		scan := &locuspb.ScanRequest{Span: api.SpanToProto(side), Reverse: reverse, Limit: 1, KeysOnly: true}
+		req := &locuspb.Request{
+			RangeId: uint64(i.Descriptor.ID), BoundsEpoch: i.Descriptor.Epoch.Bounds, Op: &locuspb.Request_Scan{Scan: scan},
+		}
+		s.store.Do(req, 0, func(resp *locuspb.Response) {
+			switch records := packed.NewReader(slices.Concat(resp.GetScan().GetBatches()...)); {
+			case resp.Error != nil:
+				s.finishMeasure(i, m, nil, api.FromProto(resp.Error))
+			case records.Next():
+				then(records.Key())
+			default:
+				s.boundary(i, l, m, candidates[1:])
+			}
+		})
+	}
+	nearest(keys.Span{Start: span.Start, End: candidates[0]}, true, func(below []byte) {
+		nearest(keys.Span{Start: candidates[0], End: span.End}, false, func(above []byte) {
+			s.finishMeasure(i, m, l.Separator(below, above), nil)
+		})
 	})
 }
 
@@ -256,7 +257,7 @@ func (s *Splitter) tooLarge(i raftstore.RangeInfo) *locuspb.SplitWish {
 }
 
 // Usage returns the sizes of the groups that are too large to share a range. named is clustermap.Map.Named. All users see
-// the names of these groups, as they see the boundaries of ranges.
+// the result, so it names no group.
 func (s *Splitter) Usage(named func(ids.KeyspaceID) (string, keys.Layout, bool)) (out []share.Usage) {
 	groups := make(map[ids.RangeID]oversizedRange)
 	s.mu.Lock()
@@ -279,12 +280,8 @@ func (s *Splitter) Usage(named func(ids.KeyspaceID) (string, keys.Layout, bool))
 			out = append(out, share.Usage{Name: share.ReservedBytes, Object: object, Used: int64(info.Bytes), Max: int64(s.limit.Group)})
 			continue
 		}
-		text := "group " + api.Quote(group)
-		if elements, err := tuple.Unpack(group); err == nil && l.Group.Elements > 0 {
-			text = fmt.Sprintf("partition %.100s", elements)
-		}
 		out = append(out, share.Usage{
-			Name: "bytes of a group", Object: fmt.Sprintf("%s of %s, range %d", text, name, uint64(id)), Used: int64(info.Bytes), Max: int64(s.limit.Group),
+			Name: "bytes of a group", Object: fmt.Sprintf("range %d of %s", uint64(id), name), Used: int64(info.Bytes), Max: int64(s.limit.Group),
 		})
 	}
 	return out

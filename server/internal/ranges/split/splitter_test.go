@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/rangesize"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
@@ -56,13 +58,16 @@ func (r *rows) Do(req *locuspb.Request, _ time.Duration, done func(*locuspb.Resp
 		done(kvclient.ErrorResponse(r.scanErr))
 		return
 	}
-	span, n := api.SpanFromProto(req.GetScan().Span), uint64(0)
-	for _, k := range r.keys {
-		if span.Contains(k) {
-			n = 1
-		}
+	span := api.SpanFromProto(req.GetScan().Span)
+	found := slices.DeleteFunc(slices.SortedFunc(slices.Values(r.keys), bytes.Compare), func(k []byte) bool { return !span.Contains(k) })
+	if req.GetScan().Reverse {
+		slices.Reverse(found)
 	}
-	done(&locuspb.Response{Result: &locuspb.Response_Scan{Scan: &locuspb.ScanResponse{Records: n}}})
+	scan := &locuspb.ScanResponse{}
+	if len(found) > 0 {
+		scan.Batches = [][]byte{packed.Append(nil, found[0], nil, 1, 0)}
+	}
+	done(&locuspb.Response{Result: &locuspb.Response_Scan{Scan: scan}})
 }
 
 func ledRange(id ids.RangeID, span keys.Span, counted uint64) raftstore.RangeInfo {
@@ -102,12 +107,13 @@ func TestSplitter(t *testing.T) {
 		{"small", plain.All(), 100, rows{}, nil, 0},
 		{"counted too large, and small", plain.All(), 1000, rows{bytes: 100, middle: at(plain, "m")[0], keys: at(plain, "a", "m")}, nil, 1},
 		{"too large", plain.All(), 1000, rows{bytes: 900, middle: at(plain, "m")[0], keys: at(plain, "a", "m")}, at(plain, "m")[0], 1},
+		{"the shortest separator", plain.All(), 1000, rows{bytes: 900, middle: at(plain, "joe.roth")[0], keys: at(plain, "a", "jim.fox", "joe.roth")}, at(plain, "jo")[0], 1},
 		{"one record", plain.All(), 1000, rows{bytes: 900, keys: at(plain, "a")}, nil, 1},
 		{"a group in the middle", byLength.All(), 1000, rows{bytes: 900, middle: at(byLength, "mm")[0], keys: at(byLength, "a", "ma", "mm", "z")}, at(byLength, "m")[0], 1},
-		{"the first group is large", byLength.All(), 1000, rows{bytes: 900, middle: at(byLength, "mm")[0], keys: at(byLength, "ma", "mm", "z")}, at(byLength, "n")[0], 1},
+		{"the first group is large", byLength.All(), 1000, rows{bytes: 900, middle: at(byLength, "mm")[0], keys: at(byLength, "ma", "mm", "z")}, at(byLength, "z")[0], 1},
 		{"a single group", byLength.All(), 1000, rows{bytes: 900, middle: at(byLength, "mm")[0], keys: at(byLength, "ma", "mm")}, nil, 1},
 		{"a single group, alone", byLength.GroupSpan([]byte("m")), 1000, rows{bytes: 900, middle: at(byLength, "mm")[0], keys: at(byLength, "ma", "mm")}, nil, 1},
-		{"a hash keyspace", hashed.All(), 1000, rows{bytes: 900, middle: at(hashed, "m/m")[0], keys: append(at(hashed, "m/m"), hashed.All().Start)}, at(hashed, "m/")[0], 1},
+		{"a hash keyspace", hashed.All(), 1000, rows{bytes: 900, middle: at(hashed, "m/m")[0], keys: append(at(hashed, "m/m"), hashed.All().Start)}, at(hashed, "m/")[0][:hashed.HeaderLen()], 1},
 		{"can't be measured", plain.All(), 1000, rows{err: errors.New("no")}, nil, 1},
 		{"can't be scanned", plain.All(), 1000, rows{bytes: 900, middle: at(plain, "m")[0], scanErr: errors.New("no")}, nil, 1},
 		{"the last range of the 255th keyspace", keys.KeyspaceBounds(255), 1000, rows{bytes: 100}, nil, 1},
@@ -204,7 +210,7 @@ func TestL28TheLimitFollowsTheMap(t *testing.T) {
 	l := keys.Layout{ID: 1}
 	middle := l.Encode([]byte("m"))
 	left, right := ledRange(2, keys.Span{Start: l.All().Start, End: middle}, 900), ledRange(3, keys.Span{Start: middle, End: l.All().End}, 0)
-	r := &rows{ranges: []raftstore.RangeInfo{left}, bytes: 900, middle: l.Encode([]byte("c")), keys: [][]byte{l.Encode([]byte("a"))}}
+	r := &rows{ranges: []raftstore.RangeInfo{left}, bytes: 900, middle: l.Encode([]byte("c")), keys: [][]byte{l.Encode([]byte("a")), l.Encode([]byte("c"))}}
 	var m clustermap.Map
 	var gate version.Gate
 	gate.Raise(version.LargeRanges)
