@@ -39,6 +39,9 @@ type Grant struct {
 	// The other fields are only for PermissionExecute.
 	Exact    bool   // a run must cover all keys with the prefix, not a part of them
 	Argument []byte // the only argument that is allowed; nil: any
+	// Unconfined lets a call that begins within the prefix reach all that its function declares. Otherwise the call, and
+	// those that it sends, reach only the keys of the user's grants for the function, and what the user may access itself.
+	Unconfined bool
 }
 
 // ClusterAdmin is the grant that allows everything.
@@ -66,7 +69,8 @@ func (g Grant) clusterWide() bool {
 // Equal reports whether two grants are the same.
 func (g Grant) Equal(o Grant) bool {
 	return g.Permission == o.Permission && g.Keyspace == o.Keyspace && bytes.Equal(g.Prefix, o.Prefix) && g.Function == o.Function &&
-		g.Exact == o.Exact && (g.Argument == nil) == (o.Argument == nil) && bytes.Equal(g.Argument, o.Argument)
+		g.Exact == o.Exact && g.Unconfined == o.Unconfined &&
+		(g.Argument == nil) == (o.Argument == nil) && bytes.Equal(g.Argument, o.Argument)
 }
 
 // String describes the grant in words, such as `read on prefix "eu/" of keyspace "orders"`.
@@ -94,6 +98,9 @@ func (g Grant) String() string {
 	}
 	if g.Argument != nil {
 		where += " with the argument " + Quote(g.Argument)
+	}
+	if g.Unconfined {
+		where += ", unconfined"
 	}
 	return what + " on " + where
 }
@@ -124,6 +131,9 @@ func (g Grant) Command(user string) string {
 	if g.Argument != nil {
 		words = append(words, "--arg", string(g.Argument))
 	}
+	if g.Unconfined {
+		words = append(words, "--unconfined")
+	}
 	words = append(words, "--to", user)
 	for i, w := range words {
 		words[i] = shellWord(w)
@@ -149,6 +159,7 @@ func shellWord(s string) string {
 func GrantToProto(g Grant) *locuspb.Grant {
 	return &locuspb.Grant{
 		Permission: string(g.Permission), Keyspace: g.Keyspace, Prefix: g.Prefix, Function: g.Function, Exact: g.Exact, Argument: g.Argument,
+		Unconfined: g.Unconfined,
 	}
 }
 
@@ -156,6 +167,6 @@ func GrantToProto(g Grant) *locuspb.Grant {
 func GrantFromProto(m *locuspb.Grant) Grant {
 	return Grant{
 		Permission: Permission(m.GetPermission()), Keyspace: m.GetKeyspace(), Prefix: m.GetPrefix(),
-		Function: m.GetFunction(), Exact: m.GetExact(), Argument: m.GetArgument(),
+		Function: m.GetFunction(), Exact: m.GetExact(), Argument: m.GetArgument(), Unconfined: m.GetUnconfined(),
 	}
 }

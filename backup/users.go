@@ -36,6 +36,7 @@ type grant struct {
 	Function   string            `json:"function,omitempty"`
 	Exact      bool              `json:"exact,omitempty"`
 	Argument   []byte            `json:"argument"` // null allows any, and "" only the empty one
+	Unconfined bool              `json:"unconfined,omitempty"`
 }
 
 func isAdmin(u client.User) bool { return slices.ContainsFunc(u.Grants, api.ClusterAdmin().Equal) }

@@ -127,7 +127,7 @@ func (a Auth) MergeUsers(ctx context.Context, users []User) (AuthChange, error) 
 	return a.change(ctx, ops...)
 }
 
-// RemoveUser removes a user with its grants and tokens, and ends its streams. Jobs that it has created go on.
+// RemoveUser removes a user with its grants and tokens, and ends its streams. Its jobs pause.
 func (a Auth) RemoveUser(ctx context.Context, name string) (AuthChange, error) {
 	return a.change(ctx, &authpb.Operation{User: name, Kind: &authpb.Operation_RemoveUser{RemoveUser: &authpb.RemoveUser{}}})
 }

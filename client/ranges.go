@@ -23,7 +23,8 @@ type RangeInfo struct {
 	ID       RangeID
 	Keyspace string // "(system)": the cluster's own metadata; empty: no named keyspace
 	// Start and End are keys of the keyspace; in a hash-partitioned one they are preceded by the two bytes of the
-	// bucket. nil: the start or end of the keyspace.
+	// bucket. nil: the start or end of the keyspace. A boundary in keys that the user may not read is moved down to the
+	// nearest end of a grant, or to the start of the keyspace, and BoundsEpoch is then 0.
 	Start, End  []byte
 	Replicas    []ReplicaInfo
 	Leaseholder StoreID // 0: there is none, or it is not known
@@ -154,6 +155,10 @@ func partition(whole keys.Span, known []api.Route) (routes []api.Route, parts []
 		case last < 0:
 			routes, parts = append(routes, r), append(parts, whole)
 		case bytes.Equal(start, parts[last].Start):
+			if hidden := routes[last]; hidden.Descriptor.Span.Empty() { // the user may not see its end
+				r.Bytes += hidden.Bytes
+				r.Records += hidden.Records
+			}
 			routes[last] = r
 		default:
 			parts[last].End = start

@@ -358,6 +358,7 @@ func (e jobEval) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *k
 // runMessage runs the call of a message. It returns an error if the message has to be delivered again.
 func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	call := &locuspb.CallRequest{Function: m.Function, Version: m.Version, Key: key, Argument: m.Argument, Codec: locuspb.Codec(m.Codec)}
+	call.Origin = m.Origin
 	err := api.FromProto(m.Refused)
 	if m.Depth > jobeval.MaxDepth {
 		err = &api.LimitError{What: "length of a chain of messages", Limit: jobeval.MaxDepth, Got: int64(m.Depth)}
@@ -399,6 +400,7 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) {
 	task := &locuspb.Task{
 		Function: m.Function, Argument: m.Argument, Codec: m.Codec, Depth: m.Depth, Created: uint64(e.TS), Procedure: m.Procedure, Caller: m.Caller,
+		Origin: m.Origin,
 	}
 	due := e.TS
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/doors"
-	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
@@ -44,8 +43,8 @@ func (n *node) runnerConfig(s *raftstore.Store) procedure.Config {
 		Commit: func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response)) {
 			n.dispatcher.Commit(ctx, req, rider, done)
 		},
-		Principal: func(owner string) authorize.Principal { return n.checker.Principal(owner) },
-		Refetch:   n.refetchKeyspaces, Gate: &n.gate,
+		Principal: n.checker.Principal, Confine: n.checker.Confine,
+		Refetch: n.refetchKeyspaces, Gate: &n.gate,
 		Layout:    func(ctx context.Context, key []byte) (keys.Layout, error) { return n.dispatcher.Layout(ctx, key) },
 		CheckHome: s.CheckHome, Functions: n.functions, Bytes: n.o.memoryPlan().Procedures,
 		Store: s, Names: naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}, Loads: n.loads,

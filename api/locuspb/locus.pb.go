@@ -2070,8 +2070,9 @@ type CallRequest struct {
 	ReadOnly bool     `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	Keys     [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"` // in a TransactRequest only: the global keys that the function may access; the first is `key`
 	// restricted is set by the node if the caller may not read all that the function can. The outcome then has no details.
-	Restricted    bool   `protobuf:"varint,10,opt,name=restricted,proto3" json:"restricted,omitempty"`
-	Caller        string `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"` // set by the node: for whom a procedure runs, in the form of a job's owner
+	Restricted    bool    `protobuf:"varint,10,opt,name=restricted,proto3" json:"restricted,omitempty"`
+	Caller        string  `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"` // set by the node: for whom a procedure runs, in the form of a job's owner
+	Origin        *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"` // unset: the call relies on no grant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2181,6 +2182,13 @@ func (x *CallRequest) GetCaller() string {
 		return x.Caller
 	}
 	return ""
+}
+
+func (x *CallRequest) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
 }
 
 type CallResponse struct {
@@ -7993,7 +8001,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\breplaced\x18\x0f \x01(\x04H\x00R\breplaced\x88\x01\x01\x12#\n" +
 	"\rextra_written\x18\x0e \x03(\bR\fextraWritten\x12%\n" +
 	"\x0eextra_replaced\x18\r \x03(\x04R\rextraReplacedB\v\n" +
-	"\t_replaced\"\xba\x02\n" +
+	"\t_replaced\"\xe4\x02\n" +
 	"\vCallRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x10\n" +
@@ -8010,7 +8018,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"restricted\x18\n" +
 	" \x01(\bR\n" +
 	"restricted\x12\x16\n" +
-	"\x06caller\x18\x14 \x01(\tR\x06caller\"\x83\x02\n" +
+	"\x06caller\x18\x14 \x01(\tR\x06caller\x12(\n" +
+	"\x06origin\x18\x15 \x01(\v2\x10.locus.v1.OriginR\x06origin\"\x83\x02\n" +
 	"\fCallResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x12\n" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +
@@ -8699,63 +8708,64 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*ReservationResponse)(nil),      // 115: locus.v1.ReservationResponse
 	(*Reserve)(nil),                  // 116: locus.v1.Reserve
 	(*Span)(nil),                     // 117: locus.v1.Span
-	(*Message)(nil),                  // 118: locus.v1.Message
-	(*Txn)(nil),                      // 119: locus.v1.Txn
-	(*Route)(nil),                    // 120: locus.v1.Route
-	(*NodeInfo)(nil),                 // 121: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 122: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 123: locus.v1.GroupRule
-	(*LocalView)(nil),                // 124: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 125: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 126: locus.v1.FaultTolerance
-	(*Movement)(nil),                 // 127: locus.v1.Movement
-	(*StrictKeyspace)(nil),           // 128: locus.v1.StrictKeyspace
-	(*EraseResponse)(nil),            // 129: locus.v1.EraseResponse
-	(*QueryRowsRequest)(nil),         // 130: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 131: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 132: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 133: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 134: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 135: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 136: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 137: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 138: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 139: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 140: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 141: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 142: locus.v1.RepairRangeRequest
-	(*EraseRequest)(nil),             // 143: locus.v1.EraseRequest
-	(*FunctionLogRequest)(nil),       // 144: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 145: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 146: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 147: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 148: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 149: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 150: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 151: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 152: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 153: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 154: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 155: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 156: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 157: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 158: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 159: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 160: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 161: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 162: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 163: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 164: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 165: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 166: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 167: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 168: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 169: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 170: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 171: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 172: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 173: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 174: locus.v1.ApplyRecoveryResponse
+	(*Origin)(nil),                   // 118: locus.v1.Origin
+	(*Message)(nil),                  // 119: locus.v1.Message
+	(*Txn)(nil),                      // 120: locus.v1.Txn
+	(*Route)(nil),                    // 121: locus.v1.Route
+	(*NodeInfo)(nil),                 // 122: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 123: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 124: locus.v1.GroupRule
+	(*LocalView)(nil),                // 125: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 126: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 127: locus.v1.FaultTolerance
+	(*Movement)(nil),                 // 128: locus.v1.Movement
+	(*StrictKeyspace)(nil),           // 129: locus.v1.StrictKeyspace
+	(*EraseResponse)(nil),            // 130: locus.v1.EraseResponse
+	(*QueryRowsRequest)(nil),         // 131: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 132: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 133: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 134: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 135: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 136: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 137: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 138: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 139: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 140: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 141: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 142: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 143: locus.v1.RepairRangeRequest
+	(*EraseRequest)(nil),             // 144: locus.v1.EraseRequest
+	(*FunctionLogRequest)(nil),       // 145: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 146: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 147: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 148: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 149: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 150: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 151: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 152: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 153: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 154: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 155: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 156: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 157: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 158: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 159: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 160: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 161: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 162: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 163: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 164: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 165: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 166: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 167: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 168: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 169: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 170: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 171: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 172: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 173: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 174: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 175: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -8806,188 +8816,189 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	117, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	17,  // 48: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	23,  // 49: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
-	17,  // 50: locus.v1.Effect.write:type_name -> locus.v1.Mutation
-	118, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
-	21,  // 52: locus.v1.SubscribeRequest.call:type_name -> locus.v1.CallRequest
-	22,  // 53: locus.v1.SubscribeResponse.result:type_name -> locus.v1.CallResponse
-	109, // 54: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
-	117, // 55: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	30,  // 56: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	117, // 57: locus.v1.Coverage.spans:type_name -> locus.v1.Span
-	17,  // 58: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	18,  // 59: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	34,  // 60: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	21,  // 61: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	119, // 62: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
-	32,  // 63: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
-	33,  // 64: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	118, // 65: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
-	22,  // 66: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	109, // 67: locus.v1.Outcome.error:type_name -> locus.v1.Error
-	18,  // 68: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	34,  // 69: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	119, // 70: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
-	3,   // 71: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
-	14,  // 72: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	14,  // 73: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	109, // 74: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
-	1,   // 75: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	117, // 76: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	44,  // 77: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	109, // 78: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	117, // 79: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	117, // 80: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	41,  // 81: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	43,  // 82: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	42,  // 83: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	117, // 84: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	117, // 85: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	120, // 86: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	121, // 87: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	122, // 88: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	123, // 89: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	122, // 90: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	122, // 91: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	124, // 92: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	55,  // 93: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
-	58,  // 94: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
-	58,  // 95: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
-	58,  // 96: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
-	121, // 97: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	124, // 98: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	81,  // 99: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	122, // 100: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	124, // 101: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	81,  // 102: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	125, // 103: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	74,  // 104: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	126, // 105: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	65,  // 106: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
-	127, // 107: locus.v1.StatusResponse.movement:type_name -> locus.v1.Movement
-	128, // 108: locus.v1.StatusResponse.strict:type_name -> locus.v1.StrictKeyspace
-	122, // 109: locus.v1.StatusResponse.system_rules:type_name -> locus.v1.Keyspace
-	129, // 110: locus.v1.StatusResponse.erasure:type_name -> locus.v1.EraseResponse
-	125, // 111: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	86,  // 112: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	86,  // 113: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	86,  // 114: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	86,  // 115: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	86,  // 116: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	86,  // 117: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	86,  // 118: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	97,  // 119: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	100, // 120: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	101, // 121: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	102, // 122: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
-	4,   // 123: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	39,  // 124: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	130, // 125: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	24,  // 126: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
-	45,  // 127: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	28,  // 128: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	47,  // 129: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	49,  // 130: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	51,  // 131: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	53,  // 132: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	55,  // 133: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	131, // 134: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	57,  // 135: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	60,  // 136: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	63,  // 137: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
-	132, // 138: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	133, // 139: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	66,  // 140: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	134, // 141: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	68,  // 142: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	70,  // 143: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	72,  // 144: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	135, // 145: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	136, // 146: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	137, // 147: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	138, // 148: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	139, // 149: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	140, // 150: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	141, // 151: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	142, // 152: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	79,  // 153: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	75,  // 154: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
-	143, // 155: locus.v1.Locus.Erase:input_type -> locus.v1.EraseRequest
-	77,  // 156: locus.v1.Locus.Audit:input_type -> locus.v1.AuditRequest
-	82,  // 157: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	84,  // 158: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	87,  // 159: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	91,  // 160: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	93,  // 161: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	95,  // 162: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	98,  // 163: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	144, // 164: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	89,  // 165: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	145, // 166: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	146, // 167: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	147, // 168: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	148, // 169: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	149, // 170: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	150, // 171: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	151, // 172: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	152, // 173: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 174: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	40,  // 175: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	153, // 176: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	25,  // 177: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
-	46,  // 178: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	29,  // 179: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	48,  // 180: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	50,  // 181: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	52,  // 182: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	54,  // 183: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	56,  // 184: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	154, // 185: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	59,  // 186: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	61,  // 187: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	64,  // 188: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
-	155, // 189: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	156, // 190: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	67,  // 191: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	157, // 192: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	69,  // 193: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	71,  // 194: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	73,  // 195: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	158, // 196: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	159, // 197: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	160, // 198: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	161, // 199: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	162, // 200: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	163, // 201: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	164, // 202: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	165, // 203: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	80,  // 204: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	76,  // 205: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
-	129, // 206: locus.v1.Locus.Erase:output_type -> locus.v1.EraseResponse
-	78,  // 207: locus.v1.Locus.Audit:output_type -> locus.v1.AuditResponse
-	83,  // 208: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	85,  // 209: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	88,  // 210: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	92,  // 211: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	94,  // 212: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	96,  // 213: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	99,  // 214: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	166, // 215: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	90,  // 216: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	167, // 217: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	168, // 218: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	169, // 219: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	170, // 220: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	171, // 221: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	172, // 222: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	173, // 223: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	174, // 224: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	174, // [174:225] is the sub-list for method output_type
-	123, // [123:174] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	118, // 48: locus.v1.CallRequest.origin:type_name -> locus.v1.Origin
+	17,  // 49: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	23,  // 50: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
+	17,  // 51: locus.v1.Effect.write:type_name -> locus.v1.Mutation
+	119, // 52: locus.v1.Effect.message:type_name -> locus.v1.Message
+	21,  // 53: locus.v1.SubscribeRequest.call:type_name -> locus.v1.CallRequest
+	22,  // 54: locus.v1.SubscribeResponse.result:type_name -> locus.v1.CallResponse
+	109, // 55: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
+	117, // 56: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	30,  // 57: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
+	117, // 58: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	17,  // 59: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	18,  // 60: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	34,  // 61: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	21,  // 62: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	120, // 63: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	32,  // 64: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
+	33,  // 65: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
+	119, // 66: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	22,  // 67: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
+	109, // 68: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	18,  // 69: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	34,  // 70: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	120, // 71: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	3,   // 72: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
+	14,  // 73: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	14,  // 74: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
+	109, // 75: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	1,   // 76: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	117, // 77: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	44,  // 78: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	109, // 79: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	117, // 80: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	117, // 81: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	41,  // 82: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	43,  // 83: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	42,  // 84: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	117, // 85: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	117, // 86: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	121, // 87: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	122, // 88: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	123, // 89: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	124, // 90: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	123, // 91: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	123, // 92: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	125, // 93: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	55,  // 94: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
+	58,  // 95: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
+	58,  // 96: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
+	58,  // 97: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
+	122, // 98: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	125, // 99: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	81,  // 100: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	123, // 101: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	125, // 102: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	81,  // 103: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	126, // 104: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	74,  // 105: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	127, // 106: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	65,  // 107: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
+	128, // 108: locus.v1.StatusResponse.movement:type_name -> locus.v1.Movement
+	129, // 109: locus.v1.StatusResponse.strict:type_name -> locus.v1.StrictKeyspace
+	123, // 110: locus.v1.StatusResponse.system_rules:type_name -> locus.v1.Keyspace
+	130, // 111: locus.v1.StatusResponse.erasure:type_name -> locus.v1.EraseResponse
+	126, // 112: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	86,  // 113: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	86,  // 114: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	86,  // 115: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	86,  // 116: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	86,  // 117: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	86,  // 118: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	86,  // 119: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	97,  // 120: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	100, // 121: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	101, // 122: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	102, // 123: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
+	4,   // 124: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	39,  // 125: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	131, // 126: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	24,  // 127: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
+	45,  // 128: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	28,  // 129: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	47,  // 130: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	49,  // 131: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	51,  // 132: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	53,  // 133: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	55,  // 134: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	132, // 135: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	57,  // 136: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	60,  // 137: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	63,  // 138: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
+	133, // 139: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	134, // 140: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	66,  // 141: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	135, // 142: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	68,  // 143: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	70,  // 144: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	72,  // 145: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	136, // 146: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	137, // 147: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	138, // 148: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	139, // 149: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	140, // 150: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	141, // 151: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	142, // 152: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	143, // 153: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	79,  // 154: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	75,  // 155: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
+	144, // 156: locus.v1.Locus.Erase:input_type -> locus.v1.EraseRequest
+	77,  // 157: locus.v1.Locus.Audit:input_type -> locus.v1.AuditRequest
+	82,  // 158: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	84,  // 159: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	87,  // 160: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	91,  // 161: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	93,  // 162: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	95,  // 163: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	98,  // 164: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	145, // 165: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	89,  // 166: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	146, // 167: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	147, // 168: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	148, // 169: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	149, // 170: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	150, // 171: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	151, // 172: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	152, // 173: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	153, // 174: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 175: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	40,  // 176: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	154, // 177: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	25,  // 178: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
+	46,  // 179: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	29,  // 180: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	48,  // 181: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	50,  // 182: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	52,  // 183: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	54,  // 184: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	56,  // 185: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	155, // 186: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	59,  // 187: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	61,  // 188: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	64,  // 189: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	156, // 190: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	157, // 191: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	67,  // 192: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	158, // 193: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	69,  // 194: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	71,  // 195: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	73,  // 196: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	159, // 197: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	160, // 198: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	161, // 199: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	162, // 200: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	163, // 201: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	164, // 202: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	165, // 203: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	166, // 204: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	80,  // 205: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	76,  // 206: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
+	130, // 207: locus.v1.Locus.Erase:output_type -> locus.v1.EraseResponse
+	78,  // 208: locus.v1.Locus.Audit:output_type -> locus.v1.AuditResponse
+	83,  // 209: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	85,  // 210: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	88,  // 211: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	92,  // 212: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	94,  // 213: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	96,  // 214: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	99,  // 215: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	167, // 216: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	90,  // 217: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	168, // 218: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	169, // 219: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	170, // 220: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	171, // 221: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	172, // 222: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	173, // 223: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	174, // 224: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	175, // 225: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	175, // [175:226] is the sub-list for method output_type
+	124, // [124:175] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }

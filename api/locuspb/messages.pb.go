@@ -43,7 +43,8 @@ type Message struct {
 	Task    []byte `protobuf:"bytes,15,opt,name=task,proto3" json:"task,omitempty"` // the id that the task of a later call gets; empty: that of the message
 	// cancel: in place of a call, the message deletes `task`. With an argument, it is first passed on to that user key.
 	// From cluster version 21.
-	Cancel        bool `protobuf:"varint,16,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel        bool    `protobuf:"varint,16,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Origin        *Origin `protobuf:"bytes,17,opt,name=origin,proto3" json:"origin,omitempty"` // unset: the call relies on no grant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -188,6 +189,13 @@ func (x *Message) GetCancel() bool {
 		return x.Cancel
 	}
 	return false
+}
+
+func (x *Message) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
 }
 
 // Unlock ends the lock of a transaction, and makes its writes. It may arrive more than once.
@@ -789,7 +797,7 @@ var File_locus_v1_messages_proto protoreflect.FileDescriptor
 
 const file_locus_v1_messages_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xbd\x03\n" +
+	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xe7\x03\n" +
 	"\aMessage\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1a\n" +
@@ -807,7 +815,8 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x05later\x18\r \x01(\bR\x05later\x12\x19\n" +
 	"\bdelay_ms\x18\x0e \x01(\x03R\adelayMs\x12\x12\n" +
 	"\x04task\x18\x0f \x01(\fR\x04task\x12\x16\n" +
-	"\x06cancel\x18\x10 \x01(\bR\x06cancel\"\xc5\x01\n" +
+	"\x06cancel\x18\x10 \x01(\bR\x06cancel\x12(\n" +
+	"\x06origin\x18\x11 \x01(\v2\x10.locus.v1.OriginR\x06origin\"\xc5\x01\n" +
 	"\x06Unlock\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x0e\n" +
@@ -883,18 +892,20 @@ var file_locus_v1_messages_proto_goTypes = []any{
 	(*SettleRequest)(nil),   // 7: locus.v1.SettleRequest
 	(*SettleResponse)(nil),  // 8: locus.v1.SettleResponse
 	(*Error)(nil),           // 9: locus.v1.Error
+	(*Origin)(nil),          // 10: locus.v1.Origin
 }
 var file_locus_v1_messages_proto_depIdxs = []int32{
-	9, // 0: locus.v1.Message.refused:type_name -> locus.v1.Error
-	4, // 1: locus.v1.Message.parts:type_name -> locus.v1.WindowPart
-	1, // 2: locus.v1.Message.unlock:type_name -> locus.v1.Unlock
-	2, // 3: locus.v1.Unlock.writes:type_name -> locus.v1.UnlockWrite
-	0, // 4: locus.v1.DeliverRequest.messages:type_name -> locus.v1.Message
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	9,  // 0: locus.v1.Message.refused:type_name -> locus.v1.Error
+	4,  // 1: locus.v1.Message.parts:type_name -> locus.v1.WindowPart
+	1,  // 2: locus.v1.Message.unlock:type_name -> locus.v1.Unlock
+	10, // 3: locus.v1.Message.origin:type_name -> locus.v1.Origin
+	2,  // 4: locus.v1.Unlock.writes:type_name -> locus.v1.UnlockWrite
+	0,  // 5: locus.v1.DeliverRequest.messages:type_name -> locus.v1.Message
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_messages_proto_init() }

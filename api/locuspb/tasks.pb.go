@@ -154,11 +154,12 @@ type Task struct {
 	Change    *Change `protobuf:"bytes,17,opt,name=change,proto3" json:"change,omitempty"`
 	Truncated bool    `protobuf:"varint,18,opt,name=truncated,proto3" json:"truncated,omitempty"` // there was no room for the change's previous value
 	// Nodes set these, from cluster version 14.
-	Procedure     bool   `protobuf:"varint,19,opt,name=procedure,proto3" json:"procedure,omitempty"` // the function is a procedure, and the task's key is its home
-	Caller        string `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"`        // for whom a procedure runs, in the form of a job's owner; empty: it is not known
-	Key           []byte `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`              // global key
-	Id            []byte `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`
-	Due           uint64 `protobuf:"varint,15,opt,name=due,proto3" json:"due,omitempty"` // timestamp; 0: never
+	Procedure     bool    `protobuf:"varint,19,opt,name=procedure,proto3" json:"procedure,omitempty"` // the function is a procedure, and the task's key is its home
+	Caller        string  `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"`        // for whom a procedure runs, in the form of a job's owner; empty: it is not known
+	Origin        *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"`        // unset: the call relies on no grant
+	Key           []byte  `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`              // global key
+	Id            []byte  `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`
+	Due           uint64  `protobuf:"varint,15,opt,name=due,proto3" json:"due,omitempty"` // timestamp; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,6 +311,13 @@ func (x *Task) GetCaller() string {
 		return x.Caller
 	}
 	return ""
+}
+
+func (x *Task) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
 }
 
 func (x *Task) GetKey() []byte {
@@ -526,7 +534,7 @@ var File_locus_v1_tasks_proto protoreflect.FileDescriptor
 
 const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/types.proto\"\xd4\x04\n" +
+	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/types.proto\"\xfe\x04\n" +
 	"\x04Task\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
@@ -548,7 +556,8 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\x06change\x18\x11 \x01(\v2\x10.locus.v1.ChangeR\x06change\x12\x1c\n" +
 	"\ttruncated\x18\x12 \x01(\bR\ttruncated\x12\x1c\n" +
 	"\tprocedure\x18\x13 \x01(\bR\tprocedure\x12\x16\n" +
-	"\x06caller\x18\x14 \x01(\tR\x06caller\x12\x10\n" +
+	"\x06caller\x18\x14 \x01(\tR\x06caller\x12(\n" +
+	"\x06origin\x18\x15 \x01(\v2\x10.locus.v1.OriginR\x06origin\x12\x10\n" +
 	"\x03key\x18\r \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x0e \x01(\fR\x02id\x12\x10\n" +
 	"\x03due\x18\x0f \x01(\x04R\x03due\"(\n" +
@@ -605,22 +614,24 @@ var file_locus_v1_tasks_proto_goTypes = []any{
 	(*TaskResponse)(nil),    // 4: locus.v1.TaskResponse
 	(*Error)(nil),           // 5: locus.v1.Error
 	(*Change)(nil),          // 6: locus.v1.Change
-	(*Span)(nil),            // 7: locus.v1.Span
+	(*Origin)(nil),          // 7: locus.v1.Origin
+	(*Span)(nil),            // 8: locus.v1.Span
 }
 var file_locus_v1_tasks_proto_depIdxs = []int32{
 	0, // 0: locus.v1.Task.state:type_name -> locus.v1.Task.State
 	5, // 1: locus.v1.Task.error:type_name -> locus.v1.Error
 	6, // 2: locus.v1.Task.change:type_name -> locus.v1.Change
-	1, // 3: locus.v1.TaskRequest.action:type_name -> locus.v1.TaskRequest.Action
-	2, // 4: locus.v1.TaskRequest.task:type_name -> locus.v1.Task
-	7, // 5: locus.v1.TaskRequest.span:type_name -> locus.v1.Span
-	6, // 6: locus.v1.TaskRequest.records:type_name -> locus.v1.Change
-	2, // 7: locus.v1.TaskResponse.tasks:type_name -> locus.v1.Task
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	7, // 3: locus.v1.Task.origin:type_name -> locus.v1.Origin
+	1, // 4: locus.v1.TaskRequest.action:type_name -> locus.v1.TaskRequest.Action
+	2, // 5: locus.v1.TaskRequest.task:type_name -> locus.v1.Task
+	8, // 6: locus.v1.TaskRequest.span:type_name -> locus.v1.Span
+	6, // 7: locus.v1.TaskRequest.records:type_name -> locus.v1.Change
+	2, // 8: locus.v1.TaskResponse.tasks:type_name -> locus.v1.Task
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_tasks_proto_init() }

@@ -1990,6 +1990,7 @@ type Grant struct {
 	// The other fields are only for execute.
 	Exact         bool   `protobuf:"varint,5,opt,name=exact,proto3" json:"exact,omitempty"`            // the span must be that of the prefix, not a part of it
 	Argument      []byte `protobuf:"bytes,6,opt,name=argument,proto3,oneof" json:"argument,omitempty"` // the only argument that is allowed; unset: any
+	Unconfined    bool   `protobuf:"varint,7,opt,name=unconfined,proto3" json:"unconfined,omitempty"`  // a call may reach keys without the prefix; from cluster version 22
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2064,6 +2065,67 @@ func (x *Grant) GetArgument() []byte {
 		return x.Argument
 	}
 	return nil
+}
+
+func (x *Grant) GetUnconfined() bool {
+	if x != nil {
+		return x.Unconfined
+	}
+	return false
+}
+
+// Origin names the grants of execute on which a call relies: those of a user for a function. Only nodes set it, and they
+// store it from cluster version 22.
+type Origin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Origin) Reset() {
+	*x = Origin{}
+	mi := &file_locus_v1_types_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Origin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Origin) ProtoMessage() {}
+
+func (x *Origin) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
+func (*Origin) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Origin) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Origin) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
 }
 
 var File_locus_v1_types_proto protoreflect.FileDescriptor
@@ -2266,7 +2328,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x05grant\x18\x19 \x01(\v2\x0f.locus.v1.GrantR\x05grant\x12(\n" +
 	"\x0funauthenticated\x18\x1a \x01(\bR\x0funauthenticated\x12\x18\n" +
 	"\aremoved\x18\x1e \x01(\bR\aremoved\x12\x12\n" +
-	"\x04data\x18\x1f \x01(\tR\x04data\"\xbb\x01\n" +
+	"\x04data\x18\x1f \x01(\tR\x04data\"\xdb\x01\n" +
 	"\x05Grant\x12\x1e\n" +
 	"\n" +
 	"permission\x18\x01 \x01(\tR\n" +
@@ -2275,8 +2337,14 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x1a\n" +
 	"\bfunction\x18\x04 \x01(\tR\bfunction\x12\x14\n" +
 	"\x05exact\x18\x05 \x01(\bR\x05exact\x12\x1f\n" +
-	"\bargument\x18\x06 \x01(\fH\x00R\bargument\x88\x01\x01B\v\n" +
-	"\t_argumentB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\bargument\x18\x06 \x01(\fH\x00R\bargument\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"unconfined\x18\a \x01(\bR\n" +
+	"unconfinedB\v\n" +
+	"\t_argument\"8\n" +
+	"\x06Origin\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\tR\bfunctionB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_types_proto_rawDescOnce sync.Once
@@ -2290,7 +2358,7 @@ func file_locus_v1_types_proto_rawDescGZIP() []byte {
 	return file_locus_v1_types_proto_rawDescData
 }
 
-var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_locus_v1_types_proto_goTypes = []any{
 	(*Span)(nil),            // 0: locus.v1.Span
 	(*Replica)(nil),         // 1: locus.v1.Replica
@@ -2312,6 +2380,7 @@ var file_locus_v1_types_proto_goTypes = []any{
 	(*LocalView)(nil),       // 17: locus.v1.LocalView
 	(*Error)(nil),           // 18: locus.v1.Error
 	(*Grant)(nil),           // 19: locus.v1.Grant
+	(*Origin)(nil),          // 20: locus.v1.Origin
 }
 var file_locus_v1_types_proto_depIdxs = []int32{
 	0,  // 0: locus.v1.RangeDescriptor.span:type_name -> locus.v1.Span
@@ -2352,7 +2421,7 @@ func file_locus_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_types_proto_rawDesc), len(file_locus_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

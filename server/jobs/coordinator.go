@@ -220,13 +220,14 @@ func (c *Coordinator) order(kind locuspb.JobOrder_Kind) *locuspb.JobOrder {
 }
 
 // fail records the error that a node has reported. A job whose keyspace is gone has failed, and so has a pipeline, whose
-// input can't change. Any other pauses, and can be resumed once the cause is removed.
+// input can't change, unless its owner only lacks a grant. Any other pauses, and can be resumed once the cause is removed.
 func (c *Coordinator) fail() Action {
 	return c.save(func(j *locuspb.Job) {
 		j.Wanted = locuspb.JobState_JOB_STATE_PAUSED
 		j.Reason = c.failure.Error
 		j.FailedKey = c.failure.FailedKey
-		if api.Code(j.Reason.Code) == api.CodeKeyspaceNotFound || hasPipeline(j) {
+		final := hasPipeline(j) && j.Reason.Grant == nil
+		if final || api.Code(j.Reason.Code) == api.CodeKeyspaceNotFound {
 			j.Wanted = locuspb.JobState_JOB_STATE_FAILED
 		}
 	})

@@ -153,7 +153,8 @@ func (c *Core) learn(routes []*locuspb.Route) {
 func (c *Core) unpark(err error) {
 	asked, parked := c.asked, c.parked
 	c.asked, c.parked = nil, nil
-	if err == nil {
+	arrived := err == nil
+	if arrived {
 		err = errors.New("no node knows a route to the key's range")
 	}
 	for _, o := range parked {
@@ -164,6 +165,10 @@ func (c *Core) unpark(err error) {
 		case errors.Is(err, api.ErrPermission):
 			c.end(o, err)
 		case asked == nil || asked.Contains(o.key) || o.kind == kindPure:
+			if arrived && asked != nil && o.backoffs >= maxMisses {
+				// A cached route may keep the new ones out, such as one from before the user's grants changed.
+				c.routes.evictKeyspaces(*asked)
+			}
 			o.lastErr = err
 			c.backOff(o, 0)
 		default:

@@ -181,3 +181,12 @@ func (c *routeCache) evict(r *route) {
 		c.routes = slices.Delete(c.routes, i, i+1)
 	}
 }
+
+// evictKeyspaces removes the routes of the keyspaces that a span touches, up to its end.
+func (c *routeCache) evictKeyspaces(span keys.Span) {
+	if id, ok := keys.KeyspaceOf(span.Start); ok {
+		span.Start = keys.KeyspacePrefix(id)
+	}
+	from, to := c.overlapping(span)
+	c.routes = slices.Delete(c.routes, from, to)
+}

@@ -15,13 +15,23 @@ import (
 // Cut returns the beginning of the names that a pattern matches, and whether it is more than a single name.
 func Cut(pattern string) (prefix string, wildcard bool) { return strings.CutSuffix(pattern, "*") }
 
-// Match reports whether a pattern matches a name. If that is a pattern too, all of its names must match.
+// Match reports whether a pattern matches the name of a keyspace. If that is a pattern too, all of its names must match.
 //
-// The keyspaces of a restore can hold anybody's records, so "re*" does not match them.
+// The indexes of a table have values of its rows, so "shop-*" matches "shop-eu-indexes", but not "shop-indexes".
 func Match(pattern, name string) bool {
 	if apps, ok := strings.CutPrefix(pattern, api.AppMark); ok {
 		return Match(apps, appOf(name))
 	}
+	if _, wildcard := Cut(pattern); wildcard {
+		name = strings.TrimSuffix(name, tables.IndexSuffix)
+	}
+	return MatchFunction(pattern, name)
+}
+
+// MatchFunction is Match for the name of a function, which has no indexes.
+//
+// The keyspaces of a restore can hold anybody's records, so "re*" does not match their names.
+func MatchFunction(pattern, name string) bool {
 	prefix, wildcard := Cut(pattern)
 	if !wildcard {
 		return name == pattern
@@ -29,8 +39,7 @@ func Match(pattern, name string) bool {
 	return strings.HasPrefix(name, prefix) && (prefix == "" || keys.ForRestores(prefix) || !keys.ForRestores(name))
 }
 
-// appOf returns the name of the app to which a keyspace would belong. So the apps "shop-*" do not include the indexes of
-// the app "shop". A pattern of keyspaces may include those, and belongs to no app.
+// appOf returns the name of the app to which a keyspace would belong. A pattern of keyspaces belongs to no app.
 func appOf(keyspace string) string {
 	name, isApp := strings.CutPrefix(keyspace, api.AppMark)
 	if _, wildcard := Cut(name); wildcard && !isApp {
@@ -81,11 +90,18 @@ func (x *Index[T]) At(pattern string) *T {
 	return x.prefixes[prefix].value
 }
 
-// Each calls f with the value of each pattern that matches a name.
+// Each calls f with the value of each pattern that matches the name of a keyspace.
 func (x *Index[T]) Each(name string, f func(*T)) {
 	if x.apps != nil {
 		x.apps.Each(appOf(name), f)
 	}
+	x.each(name, Match, f)
+}
+
+// EachFunction is Each for the name of a function.
+func (x *Index[T]) EachFunction(name string, f func(*T)) { x.each(name, MatchFunction, f) }
+
+func (x *Index[T]) each(name string, match func(pattern, name string) bool, f func(*T)) {
 	if v := x.names[name]; v != nil {
 		f(v)
 	}
@@ -93,7 +109,7 @@ func (x *Index[T]) Each(name string, f func(*T)) {
 		if n > len(name) {
 			continue
 		}
-		if w, ok := x.prefixes[name[:n]]; ok && Match(w.pattern, name) {
+		if w, ok := x.prefixes[name[:n]]; ok && match(w.pattern, name) {
 			f(w.value)
 		}
 	}

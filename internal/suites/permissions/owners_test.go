@@ -71,7 +71,8 @@ func TestU17OnlyTheOwnerOrAnAdministratorChangesAJob(t *testing.T) {
 
 		_, err = c.DB.Auth().RemoveUser(ctx, "ann")
 		require.NoError(t, err)
-		require.Equal(t, []string{"nightly ann running"}, listed(t, c.DB, client.JobFilter{Owner: "ann"}))
+		time.Sleep(3 * time.Second)
+		require.Equal(t, []string{"nightly ann paused"}, listed(t, c.DB, client.JobFilter{Owner: "ann"}))
 		require.Empty(t, listed(t, c.DB, client.JobFilter{Owner: "bob"}))
 		ann = c.User(t, "ann")
 		require.Empty(t, listed(t, ann, client.JobFilter{}), "the name alone gives a new user nothing")

@@ -140,7 +140,7 @@ func (e Eval) deadLetter(calls *Calls, c *locuspb.Change, by Cause, failure erro
 	task := &locuspb.Task{
 		Function: calls.Call.Function, Codec: uint32(calls.Call.Codec), Optimistic: calls.Call.Optimistic, Job: []byte(by.Job), Depth: by.Depth,
 		Created: uint64(e.TS), State: locuspb.Task_DEAD, Attempts: TriggerAttempts, Error: ShortError(failure),
-		Procedure: calls.Procedure, Caller: calls.Caller,
+		Procedure: calls.Procedure, Caller: calls.Caller, Origin: calls.Call.Origin,
 		Change: &locuspb.Change{
 			Key: c.Key[calls.Strip:], Value: c.Value, Deleted: c.Deleted, Timestamp: c.Timestamp, Expires: c.Expires,
 			Previous: c.Previous, PreviousExpired: c.PreviousExpired,

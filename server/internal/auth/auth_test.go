@@ -130,7 +130,7 @@ func TestU5DamagedCopyServesNoUser(t *testing.T) {
 		c.Predates = false
 		a := open(t, c, nil)
 		require.True(t, a.Report().Missing, name)
-		require.ErrorIs(t, refusal(a, certificate("root")), errNoPolicy, name)
+		require.ErrorIs(t, refusal(a, certificate("root")), ErrNoPolicy, name)
 		node := certificate("n1")
 		node.Node = true
 		require.NoError(t, refusal(a, node), name)
@@ -144,7 +144,7 @@ func TestU5DamagedCopyServesNoUser(t *testing.T) {
 func TestU8NodeThatStartsWaitsForTheDriver(t *testing.T) {
 	a := open(t, testConfig(t), changed(t, nil, enable("root")))
 	a.AwaitConfirmation()
-	require.ErrorIs(t, refusal(a, certificate("root")), errNoPolicy)
+	require.ErrorIs(t, refusal(a, certificate("root")), ErrNoPolicy)
 	a.Confirm()
 	require.NoError(t, refusal(a, certificate("root")))
 }

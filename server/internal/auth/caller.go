@@ -25,7 +25,8 @@ const monitoringSuffix = ":monitor"
 // ErrCertificateExpired refuses a certificate that has expired since its connection was opened.
 var ErrCertificateExpired = &api.AuthenticationError{Reason: "the client certificate has expired"}
 
-var errNoPolicy = &api.UnavailableError{Reason: "the node is waiting for the cluster's users and grants"}
+// ErrNoPolicy says that the node cannot check permissions yet.
+var ErrNoPolicy = &api.UnavailableError{Reason: "the node is waiting for the cluster's users and grants"}
 
 // Credentials are what a caller has presented.
 type Credentials struct {
@@ -46,6 +47,7 @@ type Caller struct {
 	delegated bool
 	frontend  bool   // also without TLS, where a delegation counts for nothing
 	monitors  bool   // the delegation is for a token that is only for monitoring
+	absent    bool   // only its work is here (WatchOwner)
 	name      string // from the certificate or the delegation
 	cached    atomic.Pointer[standing]
 }
@@ -93,7 +95,7 @@ func (c *Caller) valid() (*standing, error) {
 	s := c.standing()
 	switch {
 	case c.a.catchingUp.Load() && !c.IsNode():
-		return s, errNoPolicy
+		return s, ErrNoPolicy
 	case s.err != nil:
 		return s, s.err
 	case s.expires.IsZero() || c.a.Now().Before(s.expires):
@@ -134,10 +136,16 @@ func (c *Caller) resolve(p *policy.Policy) *standing {
 		return s
 	}
 	switch {
+	case c.absent && p != nil && !p.Enabled():
+		s.user = policy.Unrestricted(c.name)
+	case c.absent && p != nil && p.User(c.name) != nil:
+		s.user = p.User(c.name)
+	case c.absent:
+		s.user = &policy.User{Name: c.name}
 	case c.shown.Node && !c.hasToken && strings.HasPrefix(c.name, policy.NodePrefix): // rule U7
 		s.user = policy.Unrestricted(c.name)
 	case p == nil:
-		s.err = errNoPolicy
+		s.err = ErrNoPolicy
 	case !p.Enabled() && c.shown.Certificate == nil && !c.shown.Insecure:
 		return refuse("a client certificate is required, because the cluster accepts tokens only after locus auth enable")
 	case !p.Enabled():

@@ -54,6 +54,11 @@ func (c *Caller) Watch(ctx context.Context) (_ context.Context, stop func()) {
 	}
 }
 
+// WatchOwner is Watch for the work of an owner (share.Claimant), which has no credential and need not be a user.
+func (a *Authority) WatchOwner(ctx context.Context, owner string) (_ context.Context, stop func()) {
+	return (&Caller{a: a, name: owner, absent: true}).Watch(ctx)
+}
+
 // Revoked returns the error for a request whose context from Watch was ended by the Authority; otherwise nil.
 func Revoked(ctx context.Context) error {
 	if context.Cause(ctx) == error(errChanged) {

@@ -25,7 +25,7 @@ func (t *memTx) Range() ids.RangeID { return 7 }
 
 func TestEvaluate(t *testing.T) {
 	d := newTestDispatcher(t, &fakeStore{})
-	e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch)
+	e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch, nil)
 	tx := newMemTx()
 	call := func(function string, key []byte) (string, error) {
 		resp, err := e.Evaluate(&locuspb.CallRequest{Function: function, Key: key, Argument: []byte("3"), Codec: locuspb.Codec_JSON}, tx)
@@ -63,7 +63,7 @@ func TestOptimisticCallEndsWithItsCaller(t *testing.T) {
 		require.NoError(t, err)
 		d := newTestDispatcher(t, nil)
 		d.c.Functions.Native = registry
-		e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch)
+		e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch, nil)
 		call := &locuspb.CallRequest{Function: "waits", Key: grouped.Encode([]byte("a/n")), Argument: []byte("3"), Codec: locuspb.Codec_JSON, Optimistic: true}
 		ctx, leave := context.WithCancel(context.Background())
 		defer d.c.Functions.Callers.Add(ctx, call, time.Minute)()
@@ -82,7 +82,7 @@ func TestOptimisticCallEndsWithItsCaller(t *testing.T) {
 // TestEvaluateEvicted: if the sequencer does not find a function, the caller is asked to retry.
 func TestEvaluateEvicted(t *testing.T) {
 	d := newTestDispatcher(t, &fakeStore{})
-	e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch)
+	e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch, nil)
 	_, err := e.Evaluate(&locuspb.CallRequest{Function: "gone", Version: 3, Key: grouped.Encode([]byte("a/n"))}, newMemTx())
 	var retry *api.RetryError
 	require.ErrorAs(t, err, &retry)
@@ -112,7 +112,7 @@ func TestPinnedUntilTheAnswer(t *testing.T) {
 		require.NoError(t, err)
 	}
 	compile("guest")
-	e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch)
+	e := functions.NewEvaluator(t.Context(), d.c.Functions, d.c.Loads, d.c.Refetch, nil)
 	evaluated := 0
 	s.do = func(req *locuspb.Request, done func(*locuspb.Response)) {
 		evaluated++

@@ -70,6 +70,7 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			if task.Procedure, task.Caller = f.IsProcedure(), ""; task.Procedure {
 				task.Caller = authorize.ClaimantOf(ctx).Owner
 			}
+			task.Origin = d.originOf(ctx, task.Function)
 			if !wait {
 				return d.c.Functions.Kept(task.GetFunction(), task.GetVersion()), nil
 			}
@@ -77,6 +78,11 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 		}
 	}
 	d.admit(ctx, tl, finish, check, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
+}
+
+// originOf returns the origin of a task or a message that the caller of ctx creates.
+func (d *Dispatcher) originOf(ctx context.Context, function string) *locuspb.Origin {
+	return d.c.Functions.Storable(functions.Origin(authorize.ClaimantOf(ctx).Owner, function))
 }
 
 // holdTime is how long a list holds back the tasks of a function. It outlasts a round of client.Keyspace.CancelTasks.

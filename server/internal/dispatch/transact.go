@@ -36,6 +36,7 @@ func (d *Dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 		}
 		t.Messages[i] = &locuspb.Message{Key: m.Key, Function: m.Function, Argument: m.Argument, Codec: m.Codec, Caller: authorize.ClaimantOf(ctx).Owner}
 		t.Messages[i].Later, t.Messages[i].DelayMs = m.Later, m.DelayMs
+		t.Messages[i].Origin = d.originOf(ctx, m.Function)
 	}
 	switch {
 	case err != nil:

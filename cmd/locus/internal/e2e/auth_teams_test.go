@@ -24,7 +24,7 @@ func denied(t *testing.T, env map[string]string, line, want string) {
 func (s secured) testPatterns(t *testing.T) {
 	team := s.withToken(s.Token(t, "team"))
 	for _, line := range []string{"grant admin -k team-* --to team", "grant execute count* -k team-* --to team"} {
-		require.Contains(t, succeeds(t, s.root, line).err, `includes the keyspace "team-indexes"`)
+		succeeds(t, s.root, line)
 	}
 	for _, line := range []string{"grant read -k team_* --to team", "grant monitor count* --to team"} {
 		require.Empty(t, succeeds(t, s.root, line).err)
@@ -36,6 +36,7 @@ func (s secured) testPatterns(t *testing.T) {
 		succeeds(t, team, line)
 	}
 	require.Contains(t, succeeds(t, team, "fn stats").out, "counter")
+	denied(t, team, "keyspace create team-indexes", "locus grant admin -k team-indexes --to team")
 	denied(t, team, "keyspace create teams", "locus grant admin -k teams --to team")
 	denied(t, team, "fn call counter 1 -k shop --key n", `it has only execute of function "count*" on keyspace "team-*"`)
 	denied(t, team, "fn remove counter", "locus grant admin --to team")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/structures/appfmt"
@@ -33,6 +34,7 @@ type Checker struct {
 	Guard     *rpc.Guard
 	Map       *clustermap.Map
 	Functions *functions.Manager
+	Clock     *hlc.Clock
 	// Refetch gets the keyspaces from the placement driver.
 	Refetch func(context.Context) error
 	// FindJob returns the job that a caller means by an id and, unless that is 0, by its timestamp.

@@ -39,7 +39,7 @@ type stream struct {
 	executor Executor // is called through next
 }
 
-// execute does not block, and allocates nothing for a get or a put that is allowed.
+// execute does not block.
 func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
 	u, err := b.caller.AdmitOnStream(counts(req))
 	if err == nil && callOf(req) != nil {
@@ -61,6 +61,7 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 		b.next(ctx, req, arrived, done)
 		return
 	}
+	done = b.hidingBoundaries(u, done)
 	s := scope{Checker: b.Checker, user: u}
 	s.request(req)
 	if s.err == errUnknownKeyspace {
@@ -68,6 +69,15 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 		return
 	}
 	b.proceed(ctx, &s, req, arrived, done)
+}
+
+// hidingBoundaries wraps the callback of a user's request (rule U35).
+func (b *stream) hidingBoundaries(u *policy.User, done func(*locuspb.Response)) func(*locuspb.Response) {
+	return func(resp *locuspb.Response) {
+		s := scope{Checker: b.Checker, user: u}
+		s.hideBoundaries(resp.Error)
+		done(resp)
+	}
 }
 
 func (b *stream) fetchAndExecute(ctx context.Context, u *policy.User, req *locuspb.Request, done func(*locuspb.Response)) {
@@ -104,6 +114,11 @@ func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, ar
 	case req.GetProcedure() != nil, req.GetCall() != nil && len(req.GetCall().Key) == 0:
 		b.procedure(ctx, *s, req, done)
 	case req.GetClockAt() != nil && !s.allowsSpan(api.PermissionRead, api.SpanFromProto(req.GetClockAt().GetSpan())):
+		if s.needsNoClock(req.GetClockAt()) {
+			now := &locuspb.ClockResponse{Clock: uint64(b.Clock.Hint())}
+			done(&locuspb.Response{Id: req.Id, Result: &locuspb.Response_ClockAt{ClockAt: now}})
+			return
+		}
 		b.next(ctx, req, arrived, func(resp *locuspb.Response) {
 			if resp.Error != nil { // it may name the key of a lock
 				resp = &locuspb.Response{Id: resp.Id, Error: redact.Error(resp.Error, "")}

@@ -162,6 +162,10 @@ func (s *scope) call(c *locuspb.CallRequest) {
 	in := invocation{function: c.GetFunction(), version: c.GetVersion(), atHome: len(c.GetKey()) > 0}
 	if c != nil {
 		in.argument = &c.Argument
+		c.Origin = nil
+		if appOf(c.Function) == "" { // for an app, this check is all that a call needs
+			c.Origin = functions.Origin(s.user.Name, c.Function)
+		}
 	}
 	if len(c.GetKey()) == 0 && len(c.GetKeys()) == 0 {
 		s.executeAnywhere(in)

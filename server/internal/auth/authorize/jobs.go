@@ -18,7 +18,7 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 )
 
-// createJob checks a new job. It then runs with the cluster's own permissions.
+// createJob checks a new job.
 func (s *scope) createJob(req *locuspb.CreateJobRequest) {
 	w := cmp.Or(req.Restored, req.Work)
 	s.work(w, w.GetVersion())
@@ -79,14 +79,42 @@ func (s *scope) wholeGroups(span keys.Span) keys.Span {
 	return span
 }
 
-// manage requires what seeing a job needs: what creating it needs, or admin on its span. The versions of its functions
-// are not checked again, because others may have been activated since.
-func (s *scope) manage(j *locuspb.Job) {
+// createAgain requires what creating a job with a version of its function needs. With 0, no version is checked, because
+// another than the job's may have been activated since.
+func (s *scope) createAgain(j *locuspb.Job, version uint32) {
 	w := proto.CloneOf(j.GetWork())
 	if p := api.JobPipeline(w); p != nil {
-		p.MapVersion = 0
+		p.MapVersion = version
 	}
-	creator := s.try(func(s *scope) { s.work(w, 0) })
+	s.work(w, version)
+}
+
+// CheckOwner returns an error unless the owner of a job could still create it.
+//
+// Rule U34: A job runs only while its owner could create it.
+// A node checks this before it begins to work on a job, and ends that work as soon as the owner loses any grant, before
+// it confirms the change (auth.Authority.WatchOwner). The next order begins the work again, or pauses the job. Resuming a
+// job and serving a sink have the same check, also for administrators. A job that no user owns needs no grants.
+//
+// Without it: a user's window keeps copying salaries into the user's keyspace after a revocation.
+//
+// Tests: in internal/suites/features, TestAUserThroughTime; in internal/suites/permissions, TestU34….
+func (c *Checker) CheckOwner(ctx context.Context, j *locuspb.Job) error {
+	u, err := c.owner(j.Owner)
+	if u == nil {
+		return err
+	}
+	_, err = c.decide(ctx, u, func(s *scope) { s.createAgain(j, 0) })
+	if api.CodeOf(err) == api.CodeKeyspaceNotFound {
+		return nil // the job notices that itself, and knows what it means
+	}
+	return err
+}
+
+// manage requires what seeing a job needs: what creating it needs, or admin on its span.
+func (s *scope) manage(j *locuspb.Job) {
+	w := j.GetWork()
+	creator := s.try(func(s *scope) { s.createAgain(j, 0) })
 	switch span := api.SpanFromProto(w.GetSpan()); {
 	case creator.err == nil:
 		s.restricted = creator.restricted
@@ -194,11 +222,7 @@ func checkChangeJob(ctx context.Context, s *scope, r any) {
 	}
 	s.control(j)
 	if req.Wanted == locuspb.JobState_JOB_STATE_RUNNING || req.Version != 0 || req.Restart || req.RestartExisting {
-		w := proto.CloneOf(j.Work)
-		if p := api.JobPipeline(w); p != nil {
-			p.MapVersion = req.Version
-		}
-		s.work(w, req.Version)
+		s.createAgain(j, req.Version)
 	}
 }
 

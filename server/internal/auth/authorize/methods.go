@@ -51,8 +51,8 @@ var methods = map[string]rule{
 	locuspb.Locus_QueryRows_FullMethodName: {check: on(func(s *scope, r *locuspb.QueryRowsRequest) { s.pipeline(r.Pipeline) }), functions: true},
 	locuspb.Locus_Subscribe_FullMethodName: {check: on(func(s *scope, r *locuspb.SubscribeRequest) { s.call(r.Call) }), functions: true}, // and Checker.View for each run
 
-	locuspb.Locus_Routes_FullMethodName:           {filter: filterRoutes, free: true, observes: true},
-	locuspb.Locus_StoreClock_FullMethodName:       discovery, // it shows no more than routes do
+	locuspb.Locus_Routes_FullMethodName:           {check: on(checkRoutes), filter: filterRoutes, free: true, observes: true},
+	locuspb.Locus_StoreClock_FullMethodName:       {filter: filterStoreClock, free: true, observes: true},
 	locuspb.Locus_LookupKeyspace_FullMethodName:   discovery,
 	locuspb.Locus_Release_FullMethodName:          plumbing, // the placement driver checks the owner (rule U19)
 	locuspb.Locus_Audit_FullMethodName:            plumbing, // the log has a limit of its own
@@ -128,19 +128,11 @@ func on[R any](check func(*scope, R)) func(context.Context, *scope, any) {
 }
 
 func filterRun(s *scope, req, resp any) any {
+	s.hideBoundaries(resp.(*locuspb.RunResponse).Error)
 	if !s.restricted {
 		return resp
 	}
 	return s.redactRun(resp.(*locuspb.RunResponse), req.(*locuspb.RunRequest))
-}
-
-func filterRoutes(s *scope, _, resp any) any {
-	for _, r := range resp.(*locuspb.RoutesResponse).Routes {
-		if len(r.HotGroup) > 0 && !s.allowsKey(api.PermissionRead, r.HotGroup) {
-			r.HotGroup = nil
-		}
-	}
-	return resp
 }
 
 // checkHotKeys moves the limit behind the filter, so that other users' keys take no places.

@@ -2,12 +2,14 @@ package authorize
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 )
 
@@ -17,6 +19,8 @@ type Principal struct {
 	c    *Checker
 	user *policy.User // nil: there is no such user
 	all  bool         // it may do everything
+
+	confinement Confinement // is set if user stands for the reach of a confined call
 }
 
 // Principal returns the user that an owner names (share.Claimant).
@@ -31,6 +35,21 @@ func (c *Checker) Principal(owner string) Principal {
 	default:
 		u := p.User(owner)
 		return Principal{Name: owner, c: c, user: u, all: u != nil && u.Admin()}
+	}
+}
+
+// owner returns the user whose grants limit what it has created. Without an error, nil says that none do.
+func (c *Checker) owner(name string) (*policy.User, error) {
+	switch p := c.Principal(name); {
+	case p.all || !share.IsUser(name):
+		return nil, nil
+	case p.c == nil:
+		return nil, auth.ErrNoPolicy
+	case p.user == nil:
+		const cure = "to let its work continue, create that user again with the grants that the work needs"
+		return nil, &api.DeniedError{User: name, Reason: fmt.Sprintf("the owner, user %q, does not exist; %s", name, cure)}
+	default:
+		return p.user, nil
 	}
 }
 
@@ -52,6 +71,7 @@ func (p Principal) Restrict(ctx context.Context, tx fulltx.Tx, refetch func(cont
 		return tx
 	}
 	t := &grantHooks{s: scope{Checker: p.c, user: p.user, fetched: true}, refetch: func() error { return refetch(ctx) }}
+	t.confinement = p.confinement
 	t.tx = fulltx.Wrap(tx, t)
 	return &t.tx
 }
@@ -62,6 +82,8 @@ type grantHooks struct {
 	s       scope          // keeps the first refusal
 	refetch func() error
 	last    policy.Keyspace // of the last access
+
+	confinement Confinement
 }
 
 var errNoUser = &api.DeniedError{Reason: "the procedure runs with its caller's grants, but the call was not made by a user who exists"}
@@ -85,7 +107,7 @@ func (t *grantHooks) in(keyspace string) bool {
 	return t.s.err == nil
 }
 
-func (t *grantHooks) Before(a *fulltx.Access) error { return a.Each(t.check) }
+func (t *grantHooks) Before(a *fulltx.Access) error { return t.confinement.explain(a.Each(t.check)) }
 
 func (t *grantHooks) After(_ *fulltx.Access, err error) error { return err }
 

@@ -29,7 +29,10 @@ func (s *scope) task(t *locuspb.TaskRequest) {
 			s.span(api.PermissionAdmin, keys.KeyspaceSpan(id), "it holds back the tasks of all users")
 		}
 	case locuspb.TaskRequest_GET, locuspb.TaskRequest_CANCEL, locuspb.TaskRequest_RETRY, locuspb.TaskRequest_DISCARD:
-		s.keyspace(t.GetKey())
+		group := s.groupOf(t.GetKey())
+		if _, closed := s.closed(t.GetKey(), routable); closed { // the client has no route there (rule U35)
+			s.span(api.PermissionAdmin, group, "or execute for the task's function")
+		}
 	default:
 		s.adminOnly()
 	}

@@ -47,13 +47,16 @@ func Needs(req *authpb.ChangeRequest) version.Number {
 	for _, op := range req.Operations {
 		g := op.GetGrant()
 		if _, onApp := api.GrantFromProto(g).App(); onApp {
-			return version.Apps
+			needs = max(needs, version.Apps)
+		}
+		if g.GetUnconfined() {
+			return version.SafeDefaults
 		}
 		_, keyspaces := namepattern.Cut(g.GetKeyspace())
 		_, functions := namepattern.Cut(g.GetFunction())
 		if op.GetCreateMonitorToken() != nil || g.GetPermission() == string(api.PermissionMonitor) ||
 			functions || keyspaces && g.GetKeyspace() != api.AllKeyspaces {
-			needs = version.Sharing
+			needs = max(needs, version.Sharing)
 		}
 	}
 	return needs
@@ -284,6 +287,8 @@ func checkGrant(g api.Grant) error {
 	switch {
 	case len(g.Prefix) > keys.MaxKeyLen:
 		return &api.LimitError{What: "length of a grant's prefix", Limit: keys.MaxKeyLen, Got: int64(len(g.Prefix))}
+	case g.Unconfined && (g.Permission != api.PermissionExecute || onApp || len(g.Prefix) == 0):
+		return invalid("only a grant of execute on a prefix of a keyspace can be unconfined")
 	case onApp && strings.Contains(g.Function, ":"):
 		return invalid("a grant on an app names a function without the app, not as %q", g.Function)
 	case onApp && g.Permission != api.PermissionExecute && len(g.Prefix) > 0: // it would also apply to the global indexes

@@ -51,6 +51,7 @@ func Decode(b []byte) (*Policy, error) {
 	p := &Policy{message: m, encoded: b, users: make(map[string]*User), tokens: make(map[api.TokenHash]Token)}
 	for _, user := range m.Users {
 		u := newUser(user)
+		u.Revision = m.Revision
 		p.users[u.Name] = u
 		for _, t := range user.Tokens {
 			if len(t.Hash) != len(api.TokenHash{}) {

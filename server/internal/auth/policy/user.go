@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb/authpb"
@@ -20,12 +21,15 @@ type User struct {
 	Name   string
 	Grants []api.Grant
 	Limits Limits
+	// Revision is that of the policy.
+	Revision uint64
 
 	admin, monitor bool
 	keyspaces      namepattern.Index[access]
 	functions      namepattern.Index[[]api.Grant] // the grants of execute
 	monitored      namepattern.Index[bool]        // the functions in grants of monitor
 	monitoring     *User                          // see Monitoring
+	reaches        sync.Map                       // by function: the result of Reach
 }
 
 // Limits are rates per second on one node; 0 is no limit.
@@ -120,7 +124,7 @@ func (u *User) MonitorsFunction(name string) bool { return u.Monitors() || u.May
 // MayReadLog reports whether the user may read the log of a function, as far as it is about records that it may read.
 func (u *User) MayReadLog(function string) (ok bool) {
 	if !strings.HasPrefix(function, udf.ReservedPrefix) {
-		u.monitored.Each(function, func(*bool) { ok = true })
+		u.monitored.EachFunction(function, func(*bool) { ok = true })
 	}
 	app, _, _ := appfmt.Split(function)
 	return ok || u.admin || u.AdministersApp(app)
@@ -168,9 +172,9 @@ func (u *User) Executable(function string) (grants []api.Grant) {
 	}
 	if app, member, inApp := appfmt.Split(function); inApp {
 		u.keyspaces.Each(app, func(a *access) { grants = append(grants, a.functions...) })
-		grants = slices.DeleteFunc(grants, func(g api.Grant) bool { return g.Function != "" && !namepattern.Match(g.Function, member) })
+		grants = slices.DeleteFunc(grants, func(g api.Grant) bool { return g.Function != "" && !namepattern.MatchFunction(g.Function, member) })
 	}
-	u.functions.Each(function, func(more *[]api.Grant) {
+	u.functions.EachFunction(function, func(more *[]api.Grant) {
 		if grants == nil {
 			grants = *more
 		} else {
@@ -186,6 +190,40 @@ func (u *User) IsTenant(keyspace string) bool {
 		pattern, _ := g.App()
 		return len(g.Prefix) > 0 && namepattern.Match(pattern, keyspace)
 	})
+}
+
+// Closed returns the widest span around a global key to which none of some of the user's grants applies, within the key's
+// keyspace or hash bucket. It returns false if one applies to the key.
+func (u *User) Closed(k Keyspace, global []byte, counts func(api.Grant) bool) (keys.Span, bool) {
+	var open [][]byte
+	for _, g := range u.Grants {
+		if counts(g) && namepattern.Match(g.Keyspace, k.Name) {
+			open = append(open, g.Prefix)
+		}
+	}
+	if k.Group.Elements > 0 && u.AllowsKey(api.PermissionRead, k, k.Encode(definitions)) {
+		open = append(open, definitions)
+	}
+	if len(open) == 0 {
+		return k.All(), true
+	}
+	if len(global) < k.HeaderLen() {
+		return keys.Span{}, false
+	}
+
+	header := global[:k.HeaderLen()]
+	closed := keys.PrefixSpan(header)
+	for _, prefix := range open {
+		switch granted := keys.PrefixSpan(slices.Concat(header, prefix)); {
+		case granted.Contains(global):
+			return keys.Span{}, false
+		case bytes.Compare(global, granted.Start) < 0:
+			closed = closed.Intersect(keys.Span{End: granted.Start})
+		default:
+			closed = closed.Intersect(keys.Span{Start: granted.End})
+		}
+	}
+	return closed, true
 }
 
 // Keeps reports whether the user still has every permission that it had in an earlier revision.

@@ -59,6 +59,10 @@ func Error(m *locuspb.Error, function string) *locuspb.Error {
 		if m.User != "" {
 			return m // somebody has ended the call
 		}
+	case api.CodePermission:
+		if m.Grant.GetUnconfined() {
+			return m // it names only a grant of the user (rule U33)
+		}
 	case api.CodeFunction:
 		out.What, out.FunctionCode = function, m.FunctionCode // the function's author has chosen the code
 	case api.CodeFuelExhausted:

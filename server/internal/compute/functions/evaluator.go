@@ -24,15 +24,18 @@ import (
 // evaluator runs function calls for the store. Optimistic and read-only calls run outside the range's sequencer, and
 // all others on it.
 type evaluator struct {
-	functions *Manager
-	loads     *load.Tracker
-	absences  *missingKeyspaces
+	functions   *Manager
+	loads       *load.Tracker
+	absences    *missingKeyspaces
+	checkOrigin OriginCheck
 }
 
 // NewEvaluator returns the evaluator for a store. It calls refetch in the background, until life ends, when a function
 // sends a call to an unknown keyspace.
-func NewEvaluator(life context.Context, f *Manager, l *load.Tracker, refetch func(context.Context) error) raftstore.Evaluator {
-	return &evaluator{functions: f, loads: l, absences: &missingKeyspaces{refetch: refetch, life: life, now: time.Now}}
+func NewEvaluator(
+	life context.Context, f *Manager, l *load.Tracker, refetch func(context.Context) error, check OriginCheck,
+) raftstore.Evaluator {
+	return &evaluator{functions: f, loads: l, checkOrigin: check, absences: &missingKeyspaces{refetch: refetch, life: life, now: time.Now}}
 }
 
 // Evaluate runs one call, and returns its outcome as the caller may see it.
@@ -75,10 +78,14 @@ func (e *evaluator) evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 	if err := admitLock(e.functions.Map, call, id, tx.Timestamp()); err != nil {
 		return nil, err
 	}
+	post, err := e.postOf(call)
+	if err != nil {
+		return nil, err
+	}
 	began := time.Now()
 	c := &host.Call{
 		Began: began, Function: f.Runnable, Store: tx, Layout: l, Key: call.Key, Codec: udf.Codec(call.Codec), Argument: call.Argument, Optimistic: call.Optimistic,
-		Keys: call.Keys, Post: e,
+		Keys: call.Keys, Post: post,
 	}
 	ctx := e.functions.Callers.contextOf(call)
 	out, err := c.Run(ctx)
@@ -126,6 +133,13 @@ func groupsOf(l keys.Layout, call *locuspb.CallRequest) *locuspb.Span {
 
 // Send implements host.Post: it adds a call to the messages of the one that runs on a store.
 func (e *evaluator) Send(from host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte) error {
+	return e.send(nil, from, keyspace, key, function, codec, argument)
+}
+
+// send is Send for a call that an origin confines, or none if that is nil.
+func (e *evaluator) send(
+	o *locuspb.Origin, from host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte,
+) error {
 	s, ok := from.(raftstore.Sender)
 	if !ok {
 		return &api.InvalidArgumentError{Reason: "only a read-write function can send calls to other keys"}
@@ -141,5 +155,12 @@ func (e *evaluator) Send(from host.Store, keyspace string, key []byte, function 
 	if err := cmp.Or(l.CheckUserKey(key), e.functions.CheckKey(function, l.All().Start)); err != nil {
 		return err
 	}
-	return s.Send(&locuspb.Message{Key: l.Encode(key), Function: function, Argument: bytes.Clone(argument), Codec: uint32(codec)})
+	m := &locuspb.Message{Key: l.Encode(key), Function: function, Argument: bytes.Clone(argument), Codec: uint32(codec)}
+	if o != nil {
+		if _, err := e.checkOrigin(o, function, m.Key); err != nil {
+			return err
+		}
+		m.Origin = e.functions.Storable(o)
+	}
+	return s.Send(m)
 }

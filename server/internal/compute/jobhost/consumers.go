@@ -27,9 +27,9 @@ const orphanedFor = time.Hour
 // consumerSurvey has what Consumers needs of the records that lie on this node. Its maps are by job ID.
 type consumerSurvey struct {
 	sync.Mutex
-	sinks     map[string]hlc.Timestamp // running ones, with their creation
-	positions map[string]sinkPosition  // of all sinks
-	failed    map[string]failedJob     // continuous ones, for orphanedFor
+	sinks     map[string]*locuspb.Job // running ones
+	positions map[string]sinkPosition // of all sinks
+	failed    map[string]failedJob    // continuous ones, for orphanedFor
 }
 
 type sinkPosition struct{ created, oldest hlc.Timestamp }
@@ -52,7 +52,7 @@ func (s *consumerSurvey) setJob(id string, j *locuspb.Job) {
 	case j.State == locuspb.JobState_JOB_STATE_FAILED:
 		s.failed[id] = failedJob{j.Keyspace, time.UnixMilli(j.EndedMs)}
 	case j.State == locuspb.JobState_JOB_STATE_RUNNING && isSink(j):
-		s.sinks[id] = hlc.Timestamp(j.Created)
+		s.sinks[id] = j
 	}
 }
 
@@ -74,7 +74,8 @@ func (h *Host) Consumers() (c Consumers) {
 	s, now := &h.survey, h.Clock.Wall()
 	s.Lock()
 	defer s.Unlock()
-	for id, at := range s.sinks {
+	for id, j := range s.sinks {
+		at := hlc.Timestamp(j.Created)
 		if p := s.positions[id]; p.created == at {
 			at = max(at, p.oldest)
 		}

@@ -66,6 +66,9 @@ func (w *jobWorker) results(ctx context.Context, job *locuspb.Window) (keys.Layo
 func (s *continuousRange) Follow(f *raftstore.Follow) (raftstore.Followed, error) {
 	s.w.Functions.Audit.Count(s.run.job.Owner, "job", s.layout.ID)
 	f.Job, f.Span = s.run.name, s.run.span
+	if f.Calls != nil {
+		f.Calls.Call.Origin = s.w.Functions.Storable(originOf(s.run.job)) // a failed call becomes a task
+	}
 	if f.Calls != nil && s.run.function.IsProcedure() {
 		if out, passed := s.run.followWithProcedure(s.desc.ID, f); passed {
 			return out, nil
@@ -78,6 +81,7 @@ func (s *continuousRange) Follow(f *raftstore.Follow) (raftstore.Followed, error
 func (s *continuousRange) Fire(t *raftstore.Tick) (hlc.Timestamp, error) {
 	s.w.Functions.Audit.Count(s.run.job.Owner, "job", s.layout.ID)
 	t.Job, t.Deadline = s.run.name, s.run.awaitLease()
+	t.Task.Origin = s.w.Functions.Storable(originOf(s.run.job))
 	if s.run.function.IsProcedure() {
 		t.Task.Procedure, t.Task.Caller = true, s.run.job.Owner
 	}

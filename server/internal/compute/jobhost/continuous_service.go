@@ -121,6 +121,9 @@ func (h *Host) checkWindow(ctx context.Context, o *locuspb.JobOptions, on keys.L
 
 // checkResume refuses to resume a job that would pause again at once, or with options that would have no effect.
 func (h *Host) checkResume(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJobRequest) error {
+	if err := h.CheckOwner(ctx, j); err != nil {
+		return err
+	}
 	o := j.Work.Options
 	if o.GetWindow() != nil {
 		if _, err := h.worker.results(ctx, o.Window); err != nil {

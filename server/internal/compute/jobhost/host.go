@@ -128,6 +128,10 @@ type Config struct {
 	// Fresh returns a timestamp above all acknowledged writes to a span.
 	Fresh func(ctx context.Context, span keys.Span, token hlc.Timestamp) (hlc.Timestamp, error)
 
+	// CheckOwner and WatchOwner are for rule U34.
+	CheckOwner func(context.Context, *locuspb.Job) error
+	WatchOwner func(ctx context.Context, owner string) (_ context.Context, stop func())
+
 	Planner   *queryplan.Planner
 	Pipelines *Pipelines
 	Runner    *rangerun.Runner
@@ -167,7 +171,7 @@ func New(life context.Context, c Config) *Host {
 	invariant.Check(c.Pipelines.host == nil, "jobhost: the pipelines already belong to a host")
 	h := &Host{Config: c, life: life, Records: Records{c.Map, c.KV}, read: make(map[ids.RangeID]*recordRange)}
 	h.catalog = jobcatalog.New(c.KV)
-	h.survey = consumerSurvey{sinks: map[string]hlc.Timestamp{}, positions: map[string]sinkPosition{}, failed: map[string]failedJob{}}
+	h.survey = consumerSurvey{sinks: map[string]*locuspb.Job{}, positions: map[string]sinkPosition{}, failed: map[string]failedJob{}}
 	h.coordinators = jobs.NewHost(h.Cluster(), c.Clock.MaxOffset(), c.Log)
 	h.coordinators.Gate = c.Gate
 	h.worker = &jobWorker{Config: c, life: life, records: h.Records, countNow: h.countNow}
@@ -217,6 +221,7 @@ func (h *Host) Run(ctx context.Context) {
 	})
 	for range retry.Pace(ctx, jobScan) {
 		h.look(ctx, l)
+		h.pauseDeniedSinks(ctx)
 	}
 }
 

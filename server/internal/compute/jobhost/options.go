@@ -60,6 +60,7 @@ func workOf(j *locuspb.Job, l keys.Layout) (raftstore.Work, error) {
 	work := raftstore.Work{Delete: w.Delete}
 	if f := api.JobFunction(w); f != "" {
 		work.Call = &locuspb.CallRequest{Function: f, Version: j.Version, Argument: w.Argument, Codec: locuspb.Codec(w.Codec)}
+		work.Call.Origin = originOf(j)
 	} else {
 		work.Until = created
 	}

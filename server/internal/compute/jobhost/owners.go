@@ -2,6 +2,8 @@ package jobhost
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,8 +12,10 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/lists"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 	"github.com/locuskv/locus/server/jobs"
 )
@@ -92,6 +96,32 @@ func (h *Host) findToChange(ctx context.Context, by jobcatalog.Caller, id string
 		err = h.presenting(by).MayChange(j)
 	}
 	return j, raw, err
+}
+
+// pauseDeniedSinks pauses the sinks coordinated here whose owners could not create them (rule U34). No node works on a
+// sink, and its process has lost the permission to report.
+func (h *Host) pauseDeniedSinks(ctx context.Context) {
+	h.survey.Lock()
+	running := slices.Collect(maps.Values(h.survey.sinks))
+	h.survey.Unlock()
+
+	for _, j := range running {
+		denied := h.CheckOwner(ctx, j)
+		if !errors.Is(denied, api.ErrPermission) {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, quickOrder)
+		_, _ = h.changeSink(ctx, jobcatalog.Caller{}, j.Id, j.Created, func(r *sinkRecords, _ hlc.Timestamp) bool {
+			r.want(locuspb.JobState_JOB_STATE_PAUSED, api.ToProto(denied))
+			return true
+		}) // after an error, the next call tries again
+		cancel()
+	}
+}
+
+// originOf returns the origin of a job's calls.
+func originOf(j *locuspb.Job) *locuspb.Origin {
+	return functions.Origin(j.Owner, api.JobFunction(j.Work))
 }
 
 // recordedOwner returns what a record says of a caller: nothing, until all nodes respect owners.

@@ -62,6 +62,7 @@ func TestJ5ARunLooksOnlyAtItsOwnRanges(t *testing.T) {
 			store := &oneRangeEach{}
 			layout := func(context.Context, []byte) (keys.Layout, error) { return keys.Layout{}, nil }
 			w := &jobWorker{Config: Config{Functions: &functions.Manager{}, Store: store, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Layout: layout}, life: t.Context()}
+			w.WatchOwner, w.CheckOwner = watchNobody, func(context.Context, *locuspb.Job) error { return nil }
 			t.Cleanup(w.wg.Wait)
 			for id := range runs {
 				job := &locuspb.Job{Deadline: uint64(hlc.Max), Work: &locuspb.JobWork{Span: api.SpanToProto(keys.KeyspaceSpan(id + 1)), Delete: true}}
@@ -100,4 +101,9 @@ func TestOrdersGetAsManyConnectionsAsTheyNeed(t *testing.T) {
 	require.Zero(t, l.enter(2))
 	l.leave(1, 0)
 	require.Equal(t, []int{0, 2}, []int{l.enter(1), l.enter(1)})
+}
+
+// watchNobody is Config.WatchOwner without permissions.
+func watchNobody(ctx context.Context, _ string) (context.Context, func()) {
+	return context.WithCancel(ctx)
 }

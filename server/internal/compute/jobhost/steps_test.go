@@ -83,7 +83,7 @@ func TestShortStepsKeepTheRateOfAJob(t *testing.T) {
 	for _, rate := range []uint64{50, 5000} {
 		synctest.Test(t, func(t *testing.T) {
 			store, job := &shortSteps{left: 2 * int(rate)}, &locuspb.Job{Work: &locuspb.JobWork{Delete: true}}
-			r := newJobRun(&jobWorker{Config: Config{Functions: &functions.Manager{}, Store: store}, life: t.Context()}, nil, job)
+			r := newJobRun(&jobWorker{Config: Config{Functions: &functions.Manager{}, Store: store, WatchOwner: watchNobody}, life: t.Context()}, nil, job)
 			r.renew(&locuspb.JobOrder{Job: job, Rate: rate})
 			began := time.Now() // on the fake clock
 			r.visit(raftstore.RangeInfo{Descriptor: &topology.Descriptor{ID: 1}})

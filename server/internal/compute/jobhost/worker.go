@@ -405,7 +405,7 @@ type jobRun struct {
 
 func newJobRun(w *jobWorker, g *jobLease, j *locuspb.Job) *jobRun {
 	r := &jobRun{w: w, g: g, job: j, name: []byte(api.JobName(j)), span: api.SpanFromProto(j.Work.Span), ended: make(chan struct{}), limiter: rate.NewLimiter(rate.Inf, 0)}
-	r.ctx, r.cancel = context.WithCancel(w.life)
+	r.ctx, r.cancel = w.WatchOwner(w.life, j.Owner)
 	r.skips.most = j.Work.Options.GetMaxErrors()
 	r.skips.count = func(ctx context.Context) (uint64, int, error) {
 		sum, err := w.countNow(ctx, j)
@@ -582,10 +582,13 @@ func (r *jobRun) prepare() (release func(), err error) {
 	}
 }
 
-// fetch finds the layout of the job's keyspace. It compiles the job's function, if it has one, and keeps it in memory until
-// it is released.
+// fetch finds the layout of the job's keyspace, and checks the job's owner. It compiles the job's function, if it has one,
+// and keeps it in memory until it is released.
 func (r *jobRun) fetch() (release func(), err error) {
 	if r.layout, err = r.w.Layout(r.ctx, r.span.Start); err != nil {
+		return nil, err
+	}
+	if err := r.w.CheckOwner(r.ctx, r.job); err != nil {
 		return nil, err
 	}
 	name := api.JobFunction(r.job.Work)

@@ -37,6 +37,7 @@ type Work struct {
 	Function functions.Function
 	Codec    locuspb.Codec
 	Caller   string // as in a CallRequest
+	Origin   *locuspb.Origin
 	Calls    []raftstore.ProcedureCall
 	Rider    RiderFunc
 	// ShowsRecords says that the calls reveal their home's record, which a procedure with AsCaller must be allowed to read.
@@ -57,7 +58,7 @@ func (r *Runner) StartTask(t raftstore.ProcedureTask, done func(error)) {
 	f.Active = true // this matters only in an app, whose tasks name no version
 	r.StartWork(context.Background(), &Work{
 		Range: ids.RangeID(t.Request.RangeId), Bounds: t.Request.BoundsEpoch, Function: f, Codec: q.Codec,
-		Caller: t.Task.Caller, ShowsRecords: t.Task.Change != nil,
+		Caller: t.Task.Caller, Origin: t.Task.Origin, ShowsRecords: t.Task.Change != nil,
 		Calls: []raftstore.ProcedureCall{{Key: q.Key, ID: binary.BigEndian.AppendUint64(slices.Clip(s.Id), s.Number), Argument: q.Argument}},
 		Rider: func(_ *locuspb.TransactRequest, ran raftstore.Ran) (*raftstore.Rider, error) {
 			return t.Rider(ran), nil
@@ -99,6 +100,7 @@ func (b *batch) callOf(r *Runner, c raftstore.ProcedureCall) *call {
 		RangeId: uint64(b.Range), Session: &locuspb.Session{Id: c.ID[:16], Number: binary.BigEndian.Uint64(c.ID[16:])},
 		Op: &locuspb.Request_Procedure{Procedure: &locuspb.CallRequest{
 			Function: f.Name(), Version: b.Function.Version, Key: c.Key, Argument: c.Argument, Codec: b.Codec, Caller: b.Caller,
+			Origin: b.Origin,
 		}},
 	}}
 }
@@ -222,7 +224,7 @@ func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locusp
 	}
 	t.Anchor, t.Outcome = last.req.GetProcedure().Key, &locuspb.Outcome{}
 	for _, m := range t.Messages {
-		m.Caller = b.Caller
+		last.sign(m)
 	}
 	done := make(chan *locuspb.Response, 1)
 	b.r.Commit(ctx, &locuspb.Request{

@@ -49,6 +49,7 @@ type call struct {
 	resolved functions.Function // has function, for the check before a commit
 	caller   authorize.Principal
 	asCaller bool            // the function has only the caller's grants
+	confined bool            // the origin has confined the last run
 	gone     <-chan struct{} // closed when the caller has disconnected, or the node stops
 	deadline time.Time
 	memory   Account
@@ -227,8 +228,15 @@ func (c *call) prepare(home []byte, now udf.Timestamp) {
 // runOn executes the prepared run, and notes its usage and its result. refetch is for Principal.Restrict.
 func (c *call) runOn(ctx context.Context, tx fulltx.Tx, refetch func(context.Context) error) error {
 	q, began := c.req.GetProcedure(), time.Now()
+	to, err := c.r.Confine(q.Origin, q.Function, q.Key)
+	if err != nil {
+		return err
+	}
+	c.confined = to.Confines() && !c.asCaller // the caller's own grants are the narrower limit
 	if c.asCaller {
 		tx = c.caller.Restrict(ctx, tx, refetch)
+	} else if c.confined {
+		tx = to.Restrict(ctx, tx, refetch)
 	}
 	if c.r.Gate.Version() < version.Cancels {
 		ctx = context.WithValue(ctx, appfmt.NoCancels{}, true)
@@ -238,6 +246,17 @@ func (c *call) runOn(ctx context.Context, tx fulltx.Tx, refetch func(context.Con
 	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
 	c.result, _ = redact.Outcome(q, &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}, nil)
 	return err
+}
+
+// sign notes in a message of the last run for whom it is sent, and on which grants it relies (rule U33).
+func (c *call) sign(m *locuspb.Message) {
+	q := c.req.GetProcedure()
+	m.Caller = q.Caller
+	if c.confined {
+		m.Origin = c.r.Functions.Storable(q.Origin)
+	} else if c.asCaller {
+		m.Origin = c.r.Functions.Storable(functions.Origin(q.Caller, m.Function))
+	}
 }
 
 func (c *call) account() {
@@ -256,7 +275,7 @@ func (c *call) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb
 
 	t.Outcome = &locuspb.Outcome{Result: c.result}
 	for _, m := range t.Messages {
-		m.Caller = c.req.GetProcedure().Caller
+		c.sign(m)
 	}
 	resp := c.submit(ctx, t)
 	if isRejection(resp) {

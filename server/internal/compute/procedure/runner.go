@@ -40,6 +40,8 @@ type Config struct {
 	Commit func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response))
 	// Principal returns the user that CallRequest.caller names.
 	Principal func(owner string) authorize.Principal
+	// Confine is authorize.Checker.Confine.
+	Confine func(o *locuspb.Origin, function string, key []byte) (authorize.Confinement, error)
 	// Refetch adds the placement driver's keyspaces to the node's map.
 	Refetch   func(context.Context) error
 	Gate      *version.Gate

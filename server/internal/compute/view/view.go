@@ -346,6 +346,15 @@ func (c *call) run(ctx context.Context, from txn.Reader, in ids.RangeID, now hlc
 	tx := fulltx.ReadOnly(from)
 	if functions.AsCaller(c.function.Runnable) {
 		tx = caller.Restrict(ctx, tx, c.refetch)
+	} else if !functions.InApp(c.q.Function) {
+		// A call that another node has forwarded has only its caller.
+		to, err := c.r.c.Confine(functions.Origin(c.q.Caller, c.q.Function), c.q.Function, c.q.Key)
+		if err != nil {
+			return nil, err
+		}
+		if to.Confines() {
+			tx = to.Restrict(ctx, tx, c.refetch)
+		}
 	}
 
 	p := &host.Procedure{

@@ -42,6 +42,9 @@ func GrantCommand(env *cli.Env) *cobra.Command {
 A keyspace or FUNCTION can be a pattern such as 'shop_*'. "admin" alone, without -k, is the permission to do everything
 in the cluster.
 
+With --prefix or --partition, execute confines the call: FUNCTION and the calls that it sends can reach only the keys of
+the user's grants of that function, and those that the user may access itself. --unconfined lifts that limit.
+
 With --app in place of -k, admin allows everything for that app, including deploys. execute then needs no FUNCTION, and
 allows all but the internal ones; with --partition, only the calls that are confined to that partition.`,
 		Example: "  locus grant admin --app tickets --to team\n  locus grant execute --app tickets --partition acme --to ann\n" +
@@ -70,9 +73,9 @@ allows all but the internal ones; with --partition, only the calls that are conf
 func RevokeCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "revoke PERMISSIONS [FUNCTION]", Short: "Take back permissions that were granted",
-		Long: "Take back permissions, and end the watches and runs that relied on them. Jobs go on. A grant is revoked with the\n" +
-			"arguments that it was given with, which \"locus user show\" lists. If the user lacks some grants of a list, the others\n" +
-			"are revoked and the command fails.",
+		Long: "Take back permissions. The watches and runs that relied on them end, the jobs pause, and the tasks fail. A grant is\n" +
+			"revoked with the arguments that it was given with, which \"locus user show\" lists. If the user lacks some grants of a\n" +
+			"list, the others are revoked and the command fails.",
 		Example: "  locus revoke write -k orders --prefix eu/ --from shop\n  locus revoke admin --from ops",
 	}
 	f := newGrantFlags(env, c, "from", "the user who loses the permissions")
@@ -135,7 +138,7 @@ type grantFlags struct {
 	userFlag                         string
 	user, keyspace, prefix, argument string
 	table, partition, app, queue     string
-	exact                            bool
+	exact, unconfined                bool
 }
 
 func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFlags {
@@ -152,6 +155,8 @@ func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFla
 	c.MarkFlagsMutuallyExclusive("prefix", "table")
 	c.MarkFlagsMutuallyExclusive("keyspace", "table", "app")
 	c.Flags().BoolVar(&f.exact, "exact", false, "with execute: a run must cover the whole keyspace or prefix, not a part of it")
+	c.Flags().BoolVar(&f.unconfined, "unconfined", false, "with execute on a prefix or partition: a call that begins there may reach all that the function declares")
+	c.MarkFlagsMutuallyExclusive("unconfined", "app")
 	c.Flags().StringVar(&f.argument, "arg", "", "with execute: the only argument that is allowed, usually `JSON`")
 	c.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || len(args) > 2 {
@@ -181,7 +186,7 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		}
 	}
 	if slices.Contains(names, "monitor") {
-		if len(names) > 1 || slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table", "app", "queue", "exact", "arg"}, changed) {
+		if len(names) > 1 || slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table", "app", "queue", "exact", "arg", "unconfined"}, changed) {
 			return nil, fmt.Errorf("monitor takes no other permission, and no keyspace or keys: %s monitor [FUNCTION]", f.cmd.CommandPath())
 		}
 		if slices.Contains(args, "") { // probably an unset variable
@@ -204,8 +209,8 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		return nil, fmt.Errorf("execute needs the name of a function: %s execute FUNCTION", f.cmd.CommandPath())
 	case !execute && len(args) == 2:
 		return nil, fmt.Errorf("only execute and monitor take a function, and %q is no flag; write several permissions as read,write", args[1])
-	case !execute && (f.exact || changed("arg")):
-		return nil, errors.New("--exact and --arg are only for execute")
+	case !execute && (f.exact || f.unconfined || changed("arg")):
+		return nil, errors.New("--exact, --arg and --unconfined are only for execute")
 	case args[0] == "admin" && !slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table", "app"}, changed):
 		keyspace = client.AllKeyspaces
 	case keyspace == "":
@@ -222,6 +227,7 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		}
 		if g.Permission == client.PermissionExecute {
 			g.Function, g.Exact = strings.Join(args[1:], ""), f.exact
+			g.Unconfined = f.unconfined
 			if changed("arg") {
 				g.Argument = append([]byte{}, f.argument...) // an empty argument is not nil
 			}
@@ -259,11 +265,7 @@ func (f *grantFlags) keys() ([]byte, error) {
 // warnOfGrants names what may be a mistake in the grants of one command. They have been given, so a failed lookup only
 // costs its warning.
 func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) {
-	name, onApp := grants[0].App()
-	if owner, ok := strings.CutSuffix(name, "-*"); ok && !onApp && len(grants[0].Prefix) == 0 {
-		warn(env, "%q includes the keyspace %q, with the indexed values of any table or app named %q; "+
-			"a pattern such as '%[3]s_*' does not", name, owner+tables.IndexSuffix, owner)
-	}
+	name, _ := grants[0].App()
 	if !strings.HasSuffix(name, "*") {
 		spaces, err := db.Keyspaces(ctx)
 		i := slices.IndexFunc(spaces, func(k client.KeyspaceInfo) bool { return k.Name == name })
@@ -312,6 +314,7 @@ type grantJSON struct {
 	PrefixHex   string            `json:"prefix_hex,omitempty"`
 	Function    string            `json:"function,omitempty"`
 	Exact       bool              `json:"exact,omitempty"`
+	Unconfined  bool              `json:"unconfined,omitempty"`
 	Argument    *string           `json:"argument,omitempty"`
 	ArgumentHex string            `json:"argument_hex,omitempty"`
 	Command     string            `json:"command"` // that gives the grant
@@ -319,6 +322,7 @@ type grantJSON struct {
 
 func toGrantJSON(g client.Grant, user string) grantJSON {
 	out := grantJSON{Permission: g.Permission, Keyspace: g.Keyspace, Function: g.Function, Exact: g.Exact, Command: g.Command(user)}
+	out.Unconfined = g.Unconfined
 	if utf8.Valid(g.Prefix) {
 		out.Prefix = string(g.Prefix)
 	} else {

@@ -46,7 +46,7 @@ func userCreate(env *cli.Env) *cobra.Command {
 func userRemove(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "Remove a user with its grants and tokens",
-		Long:    "Remove a user with its grants and tokens, and end its connections. The user's jobs go on, and the command names them.",
+		Long:    "Remove a user with its grants and tokens, and end its connections. The user's jobs pause, and the command names them.",
 		Example: "  locus user remove ann", Args: cli.ExactArgs(1),
 	}
 	auth := prepareFlag(c)
@@ -70,9 +70,9 @@ func warnOfJobs(ctx context.Context, env *cli.Env, db *client.DB, user string) {
 		ids = append(ids, fmt.Sprintf("and %d more", len(jobs)-named))
 	}
 	if err != nil {
-		warn(env, `the user's jobs go on, and could not be listed: see "locus job list --owner"`)
+		warn(env, `the user's jobs pause, and could not be listed: see "locus job list --owner"`)
 	} else if len(ids) > 0 {
-		warn(env, `these jobs of the user go on until "locus job cancel ID": %s`, strings.Join(ids, ", "))
+		warn(env, `these jobs of the user pause, and "locus job cancel ID" ends them: %s`, strings.Join(ids, ", "))
 	}
 }
 
