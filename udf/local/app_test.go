@@ -74,6 +74,11 @@ func TestAppInGo(t *testing.T) {
 		own {"TENANT":"acme"} -> "acme"
 		own {"tenant":"Acme"} -> error: (400): invalid argument: tenant: its decoding or validation has changed the partition
 		own {"tenant":"acme\t"} -> error: has changed the partition
+		loose {"tenant":"acme"} -> true
+		loose {"tenant":"Acme"} -> error: has changed the partition
+		embedded {"tenant":"acme"} -> true
+		embedded {"tenant":"Acme"} -> error: has changed the partition
+		embedded {"tenant":"none"} -> error: has changed the partition
 		wide {"tenant":"Acme"} -> "acme"
 		org {"org":{"id":1}} -> ""
 		org {"org":{"id":0}} -> error: has changed the partition

@@ -90,7 +90,7 @@ func declare[T, In, Out any](
 	partition := partitionOf(reflect.TypeFor[In](), o)
 	return func(ctx context.Context, tx T, in In) (out Out, err error) {
 		if err = coder.Validate(&in); err == nil {
-			err = partition.check(ctx, in)
+			err = partition.check(ctx, &in)
 		}
 		if err == nil {
 			return f(ctx, tx, in)

@@ -1,55 +1,56 @@
 package app
 
 import (
-	"cmp"
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"reflect"
-	"slices"
 	"strings"
+	"time"
 
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf/guest"
 )
 
-// partitionField is the field of an argument that names the partition of a confined function. The node has checked the
-// caller's grant for the value in the JSON, but a method such as Validate or UnmarshalText may have changed the value.
-type partitionField struct {
-	name  string
-	index []int // as in reflect.StructField; nil if there is nothing to check
+// partitionField is the JSON name of the field that names the partition of a confined function, or empty if there is
+// nothing to check. The node has checked the caller's grant for the value in the JSON, but a method such as Validate or
+// UnmarshalText may have changed the value.
+type partitionField string
+
+func partitionOf(t reflect.Type, o Options) partitionField {
+	if o.Unconfined || !hasMethods(t, map[reflect.Type]bool{reflect.TypeFor[time.Time](): true}) {
+		return ""
+	}
+	name, _, _ := strings.Cut(o.Partition, ":")
+	return partitionField(name)
 }
 
-// partitionOf finds the field into which encoding/json decodes the partition.
-func partitionOf(t reflect.Type, o Options) (p partitionField) {
-	if o.Unconfined {
-		return p
+// hasMethods reports whether a type or any of its parts has methods. It skips the types in seen.
+func hasMethods(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return false
 	}
-	p.name, _, _ = strings.Cut(o.Partition, ":")
-	for name := range strings.SplitSeq(p.name, ".") {
-		if t.Kind() == reflect.Pointer {
-			t = t.Elem()
-		}
-		if t.Kind() != reflect.Struct {
-			return partitionField{}
-		}
+	seen[t] = true
 
-		fields := reflect.VisibleFields(t)
-		i := slices.IndexFunc(fields, func(f reflect.StructField) bool {
-			tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			return f.IsExported() && strings.EqualFold(cmp.Or(tag, f.Name), name)
-		})
-		if i < 0 {
-			return partitionField{}
+	found := reflect.PointerTo(t).NumMethod() > 0
+	switch t.Kind() {
+	case reflect.Struct:
+		for f := range t.Fields() {
+			found = found || hasMethods(f.Type, seen)
 		}
-		p.index = append(p.index, fields[i].Index...)
-		t = fields[i].Type
+	case reflect.Map:
+		found = found || hasMethods(t.Key(), seen) || hasMethods(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		found = found || hasMethods(t.Elem(), seen)
 	}
-	return p
+	return found
 }
 
-// check returns an error if the argument's field is a string or an integer that differs from the call's partition.
+// check returns an error unless the encoded argument names the call's partition.
 func (p partitionField) check(ctx context.Context, argument any) error {
-	if p.index == nil {
+	if p == "" {
 		return nil
 	}
 	home, _ := tuple.Unpack(guest.CallInfo(ctx).Key)
@@ -57,21 +58,46 @@ func (p partitionField) check(ctx context.Context, argument any) error {
 		return nil
 	}
 
-	// A nil pointer on the path leaves field invalid. It then names no partition, and passes the check.
-	field, _ := reflect.Indirect(reflect.ValueOf(argument)).FieldByIndexErr(p.index)
-	field = reflect.Indirect(field)
-	changed := false
-	switch partition := home[0].(type) {
-	case string:
-		changed = field.Kind() == reflect.String && field.String() != partition
-	case tuple.UUID:
-		changed = field.Kind() == reflect.String && !strings.EqualFold(field.String(), partition.String())
-	case int64:
-		changed = field.CanInt() && field.Int() != partition ||
-			field.CanUint() && field.Uint() != uint64(partition)
+	encoded, err := json.Marshal(argument)
+	if err != nil {
+		return fmt.Errorf("%s: the partition cannot be checked: %w", p, err)
 	}
-	if changed {
-		return errors.New(p.name + ": its decoding or validation has changed the partition")
+	if !namesPartition(encoded, strings.Split(string(p), "."), home[0]) {
+		return errors.New(string(p) +
+			": its decoding or validation has changed the partition, or the argument's type lacks the field")
 	}
 	return nil
+}
+
+// namesPartition reports whether JSON has the partition at a path. Names match in any case, as they do in decoding.
+// A missing value counts as zero, because omitempty leaves that out.
+func namesPartition(encoded json.RawMessage, path []string, partition any) bool {
+	if len(path) == 0 {
+		return sameElement(encoded, partition)
+	}
+
+	var members map[string]json.RawMessage
+	_ = json.Unmarshal(encoded, &members) // other values have no members
+	found := false
+	for name, value := range members {
+		if strings.EqualFold(name, path[0]) {
+			found = true
+			if !namesPartition(value, path[1:], partition) {
+				return false
+			}
+		}
+	}
+	return found || sameElement([]byte("null"), partition)
+}
+
+func sameElement(encoded json.RawMessage, element any) bool {
+	if id, ok := element.(tuple.UUID); ok {
+		return strings.EqualFold(string(encoded), `"`+id.String()+`"`)
+	}
+	value := reflect.New(reflect.TypeOf(element))
+	if json.Unmarshal(encoded, value.Interface()) != nil {
+		return false
+	}
+	packed, err := tuple.Pack(value.Elem().Interface())
+	return err == nil && bytes.Equal(packed, tuple.MustPack(element))
 }

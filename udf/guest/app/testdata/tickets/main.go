@@ -57,7 +57,30 @@ func (a *Account) Validate() error {
 
 func tenantOf(_ context.Context, _ txn.Reader, a Account) (Trimmed, error) { return a.Tenant, nil }
 
+// Loose and Embedded have their partition where reflection on fields does not find it.
+type Loose map[string]string
+
+func (l Loose) Validate() error {
+	l["tenant"] = strings.ToLower(l["tenant"])
+	return nil
+}
+
+type Embedded struct {
+	Inner struct {
+		Tenant string `json:"tenant,omitempty"`
+	} `json:",embed"`
+}
+
+func (e *Embedded) Validate() error {
+	e.Inner.Tenant = strings.TrimPrefix(strings.ToLower(e.Inner.Tenant), "none")
+	return nil
+}
+
+func accept[T any](context.Context, txn.Reader, T) (bool, error) { return true, nil }
+
 func init() {
+	app.View("loose", app.Options{Partition: "tenant"}, accept[Loose])
+	app.View("embedded", app.Options{Partition: "tenant"}, accept[Embedded])
 	app.View("own", app.Options{Partition: "tenant", Shared: []string{"counts"}}, tenantOf)
 	app.View("wide", app.Options{Partition: "tenant", Unconfined: true}, tenantOf)
 	app.View("org", app.Options{Partition: "org.id:integer"}, tenantOf)
