@@ -358,7 +358,7 @@ func (e jobEval) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *k
 // runMessage runs the call of a message. It returns an error if the message has to be delivered again.
 func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	call := &locuspb.CallRequest{Function: m.Function, Version: m.Version, Key: key, Argument: m.Argument, Codec: locuspb.Codec(m.Codec)}
-	call.Origin = m.Origin
+	call.Caller, call.Origin = m.Caller, m.Origin
 	err := api.FromProto(m.Refused)
 	if m.Depth > jobeval.MaxDepth {
 		err = &api.LimitError{What: "length of a chain of messages", Limit: jobeval.MaxDepth, Got: int64(m.Depth)}

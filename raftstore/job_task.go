@@ -74,7 +74,7 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	req := &locuspb.Request{
 		RangeId: uint64(r.id), BoundsEpoch: desc.Epoch.Bounds, Session: sessionOfTask(d.id), Op: &locuspb.Request_Call{Call: &locuspb.CallRequest{
 			Function: task.Function, Version: task.Version, Key: d.key, Argument: task.Argument, Codec: locuspb.Codec(task.Codec), Optimistic: task.Optimistic,
-			Origin: task.Origin,
+			Caller: task.Caller, Origin: task.Origin,
 		}},
 	}
 	if task.Change != nil {

@@ -101,6 +101,7 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 			if r, err = s.n.functions.Reducer(ctx, req, version); err != nil {
 				return nil, err
 			}
+			r.Owner = authorize.ClaimantOf(ctx).Owner
 			return r, nil
 		}, func(m *locuspb.RunResponse) error {
 			if m.Done { // a caller that has its result may read the counters at once

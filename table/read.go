@@ -35,12 +35,13 @@ type Query struct {
 
 // Page is a part of the result of a query.
 //
-// A cursor does not expire and cannot reach outside its query, but it reveals the key and the indexed values of the
-// last record. If pages are read in different transactions, a record whose indexed values change in between can be
-// missed or returned twice.
+// A cursor does not expire and cannot reach outside its query. The transaction of a procedure or a view seals it, so
+// that it reveals nothing, and works only in the functions of that cluster. A client's cursor has the key and the
+// indexed values of the last record. If pages are read in different transactions, a record whose indexed values change
+// in between can be missed or returned twice.
 type Page[T any] struct {
 	Records []T
-	// Next is the cursor of the next page, or empty if this is the last. It is safe in URLs, but is not encrypted.
+	// Next is the cursor of the next page, or empty if this is the last. It is safe in URLs.
 	Next string
 }
 
@@ -81,7 +82,15 @@ func (t *Table[T]) Count(r txn.Reader, q Query) (int, error) {
 // List returns a page of the records that a query selects. Pages can be read in different transactions. Those of one
 // transaction do not see the writes that it has made after the first of them.
 func (t *Table[T]) List(r txn.Reader, q Query) (Page[T], error) {
-	rows, next, err := tables.Of(t).List(r, tables.Query(q))
+	sealer, _ := r.(tables.Sealer)
+	opened, err := tables.Of(t).Unseal(sealer, tables.Query(q))
+	if err != nil {
+		return Page[T]{}, err
+	}
+	rows, next, err := tables.Of(t).List(r, opened)
+	if err == nil {
+		next, err = tables.Seal(sealer, next)
+	}
 	page := Page[T]{Next: next}
 	for _, row := range rows {
 		page.Records = append(page.Records, *row.Record.(*T))
@@ -94,7 +103,13 @@ func (t *Table[T]) List(r txn.Reader, q Query) (Page[T], error) {
 // see those writes, but yields no record twice.
 func (t *Table[T]) Scan(r txn.Reader, q Query) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		for row, err := range tables.Of(t).Scan(r, tables.Query(q)) {
+		sealer, _ := r.(tables.Sealer)
+		opened, err := tables.Of(t).Unseal(sealer, tables.Query(q))
+		if err != nil {
+			yield(recordOf[T](nil, err))
+			return
+		}
+		for row, err := range tables.Of(t).Scan(r, opened) {
 			if !yield(recordOf[T](row, err)) {
 				return
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/callctx"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/coder"
 	"github.com/locuskv/locus/udf/internal/colbatch"
@@ -125,13 +126,14 @@ func (n *native) CallPure(ctx context.Context, codec Codec, arg []byte) (Outcome
 // CallRead runs a pure or read-only function.
 func (n *native) CallRead(ctx context.Context, store StoreView, info Info, codec Codec, arg []byte) (Outcome, error) {
 	g := NewGuard(n.name, &n.can, store, nil, 0, 0)
-	return n.run(ctx, KindReadOnly, &storeTx{store: &g, info: info}, codec, arg)
+	return n.run(ctx, KindReadOnly, &storeTx{store: &g, info: info, function: n.name, call: callctx.Of(ctx)}, codec, arg)
 }
 
 // CallWrite runs a pure, read-only or read-write function.
 func (n *native) CallWrite(ctx context.Context, tx StoreTx, info Info, codec Codec, arg []byte) (Outcome, error) {
 	g := NewGuard(n.name, &n.can, tx, tx, 0, 0)
-	return n.run(ctx, KindReadWrite, &storeTx{store: &g, tx: &g, info: info}, codec, arg)
+	t := &storeTx{store: &g, tx: &g, info: info, function: n.name, call: callctx.Of(ctx)}
+	return n.run(ctx, KindReadWrite, t, codec, arg)
 }
 
 func (n *native) run(ctx context.Context, as Kind, tx *storeTx, codec Codec, arg []byte) (Outcome, error) {

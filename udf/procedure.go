@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/internal/protocol/callctx"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -66,7 +67,8 @@ func (n *native) CallProcedure(ctx context.Context, tx txn.Tx, info Info, codec 
 	g.timed = true
 	ctx = shape.WithInfo(ctx, func() Info { return info })
 	began := time.Now()
-	result, err := n.protect(ctx, func() ([]byte, error) { return n.procedure(ctx, g, arg) })
+	sealing := &sealingTx{g, callctx.Cursors{Call: callctx.Of(ctx)}}
+	result, err := n.protect(ctx, func() ([]byte, error) { return n.procedure(ctx, sealing, arg) })
 	if failed := g.End(); failed != nil {
 		return Outcome{}, failed
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/locuskv/locus/internal/protocol/callctx"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
@@ -134,4 +135,26 @@ func (g *ProcedureGuard) mayUse(action, keyspace string) error {
 		}
 	}
 	return denied(g.rules.function, action+" keyspace", []byte(keyspace), allowed)
+}
+
+// sealingTx is the transaction of a native procedure or view. It implements tables.Sealer.
+type sealingTx struct {
+	*ProcedureGuard
+	cursors callctx.Cursors
+}
+
+func (t *sealingTx) SealCursor(plain string) (string, error) {
+	return t.note(t.cursors.SealCursor(plain))
+}
+
+func (t *sealingTx) OpenCursor(sealed string) (string, error) {
+	return t.note(t.cursors.OpenCursor(sealed))
+}
+
+// note makes an error end the run, like one of the transaction.
+func (t *sealingTx) note(cursor string, err error) (string, error) {
+	fulltx.Mutex(t.wrapper).Lock()
+	defer fulltx.Mutex(t.wrapper).Unlock()
+	t.failed = cmp.Or(t.failed, err)
+	return cursor, t.failed
 }

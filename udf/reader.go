@@ -2,14 +2,15 @@ package udf
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/callctx"
 	"github.com/locuskv/locus/internal/record/packed"
-	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // storeTx is the Reader and Tx of one native call. After the first error of the store, every later use returns that
@@ -23,7 +24,11 @@ type storeTx struct {
 	store StoreView
 	tx    StoreTx // nil in read-only calls: their functions get a Reader, which has no methods that write
 	info  Info
-	rand  *rand.Rand
+
+	// rand is seeded from function, call and info when it is first used.
+	rand     *rand.Rand
+	function string
+	call     *callctx.Call
 
 	mu     sync.Mutex // guards failed, and serializes the use of store and tx
 	failed error
@@ -57,7 +62,13 @@ func (t *storeTx) Rand() *rand.Rand {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.rand == nil {
-		t.rand = shape.Rand(t.info.ID)
+		source, err := t.call.Random(t.function, t.info.Key, t.info.ID[:])
+		t.failed = cmp.Or(t.failed, err)
+
+		// A guest seeds its source in the same way.
+		var seed [32]byte
+		_, _ = source.Read(seed[:]) // never fails
+		t.rand = rand.New(rand.NewChaCha8(seed))
 	}
 	return t.rand
 }

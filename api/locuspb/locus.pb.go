@@ -2071,7 +2071,7 @@ type CallRequest struct {
 	Keys     [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"` // in a TransactRequest only: the global keys that the function may access; the first is `key`
 	// restricted is set by the node if the caller may not read all that the function can. The outcome then has no details.
 	Restricted    bool    `protobuf:"varint,10,opt,name=restricted,proto3" json:"restricted,omitempty"`
-	Caller        string  `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"` // set by the node: for whom a procedure runs, in the form of a job's owner
+	Caller        string  `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"` // set by the node: for whom the function runs, in the form of a job's owner
 	Origin        *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"` // unset: the call relies on no grant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -2483,6 +2483,7 @@ type RunRangeRequest struct {
 	// them has the same rows.
 	Keys          [][]byte `protobuf:"bytes,20,rep,name=keys,proto3" json:"keys,omitempty"`
 	Table         string   `protobuf:"bytes,30,opt,name=table,proto3" json:"table,omitempty"` // as in RunRequest
+	Owner         string   `protobuf:"bytes,31,opt,name=owner,proto3" json:"owner,omitempty"` // for whom the function runs, in the form of a job's owner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2618,6 +2619,13 @@ func (x *RunRangeRequest) GetKeys() [][]byte {
 func (x *RunRangeRequest) GetTable() string {
 	if x != nil {
 		return x.Table
+	}
+	return ""
+}
+
+func (x *RunRangeRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
 	}
 	return ""
 }
@@ -3831,7 +3839,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
-	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\"\xc9\x03\n" +
+	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\"\xdf\x03\n" +
 	"\x0fRunRangeRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
@@ -3851,7 +3859,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"work_bytes\x18\f \x01(\x04R\tworkBytes\x12 \n" +
 	"\vtraceparent\x18\r \x01(\tR\vtraceparent\x12\x12\n" +
 	"\x04keys\x18\x14 \x03(\fR\x04keys\x12\x14\n" +
-	"\x05table\x18\x1e \x01(\tR\x05table\"\x98\x03\n" +
+	"\x05table\x18\x1e \x01(\tR\x05table\x12\x14\n" +
+	"\x05owner\x18\x1f \x01(\tR\x05owner\"\x98\x03\n" +
 	"\x10RunRangeResponse\x12%\n" +
 	"\x05error\x18\x01 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12 \n" +
 	"\vaccumulator\x18\x02 \x01(\fR\vaccumulator\x12\x18\n" +

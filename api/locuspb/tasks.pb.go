@@ -155,7 +155,7 @@ type Task struct {
 	Truncated bool    `protobuf:"varint,18,opt,name=truncated,proto3" json:"truncated,omitempty"` // there was no room for the change's previous value
 	// Nodes set these, from cluster version 14.
 	Procedure     bool    `protobuf:"varint,19,opt,name=procedure,proto3" json:"procedure,omitempty"` // the function is a procedure, and the task's key is its home
-	Caller        string  `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"`        // for whom a procedure runs, in the form of a job's owner; empty: it is not known
+	Caller        string  `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"`        // for whom the function runs, in the form of a job's owner; empty: it is not known
 	Origin        *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"`        // unset: the call relies on no grant
 	Key           []byte  `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`              // global key
 	Id            []byte  `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`

@@ -412,7 +412,7 @@ var mutations = []mutant{
 		{"../server/internal/compute/rangerun/accumulate.go", "if a.mayHaveExpired(known.Expires) {", "if false {"},
 	}},
 	{name: "a result's name lacks the hash of the module", byHand: "../server/internal/compute/rangerun TestResultName", edits: []edit{
-		{"../server/internal/compute/rangerun/accumulate.go", "[]string{req.Function, f.Hash, req.Table}", "[]string{req.Function, req.Table}"},
+		{"../server/internal/compute/rangerun/accumulate.go", "[]string{req.Function, f.Hash, req.Table, user}", "[]string{req.Function, req.Table, user}"},
 	}},
 }
 

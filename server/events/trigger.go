@@ -48,6 +48,7 @@ func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, r
 		Strip:    l.HeaderLen(),
 		Check:    check,
 	}}
+	t.calls.Caller, t.calls.Call.Caller = job.Owner, job.Owner
 	t.calls.Call.Optimistic = job.Work.Options.Trigger.Optimistic
 	if frontiers, ok := r.(Frontiers); ok {
 		t.frontiers = frontiers

@@ -212,6 +212,7 @@ type ColumnReader interface {
 
 // scan passes the records of a request through a stage.
 func (p *work) scan(ctx context.Context, scan *operators.Scan, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
+	req.Owner = p.part.Owner
 	var read *locuspb.RunRangeResponse
 	var err error
 	if node, ok := p.node.(ColumnReader); ok {

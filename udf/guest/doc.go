@@ -101,11 +101,11 @@
 // changed: one that JSON can't carry fails the call. If a function returns an error, the call writes nothing, and the
 // caller gets the error, with its code if Error made it. A panic fails only the call.
 //
-// What it never does: it gives a function no files, no network, no environment, and no clock but Info.Timestamp. Random
-// numbers come from Tx.Rand or crypto/rand: those of math/rand begin with the same ones in every instance. In range
-// and map functions they follow from the argument and the batch, so another run may repeat them. A scan
-// returns the keys of the call's group alone, whatever span it names. The package keeps no state between calls. Global
-// variables live as long as the instance, which serves many calls: don't keep data in them.
+// What it never does: it gives a function no files, no network, no environment, and no clock but Info.Timestamp.
+// A retry draws the same numbers from Tx.Rand and crypto/rand, but not from math/rand. In range and map functions,
+// another run with the same argument and batch may repeat them too. A scan returns the keys of the call's group alone,
+// whatever span it names. The package keeps no state between calls. Global variables live as long as the instance,
+// which serves the calls of one user and, in an app, one partition.
 //
 // The package also compiles on other systems than wasip1, where package guesttest runs the functions in tests. Package
 // bare is the SDK without JSON, for guests that must be small. docs/reference/abi.md describes guests in other languages.

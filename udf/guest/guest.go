@@ -32,7 +32,7 @@ type (
 	//	// never expires; with KeepTTL the expiry of the existing record stays.
 	//	PutTTL(key, value []byte, ttl time.Duration) error
 	//	Delete(key []byte) error
-	//	// Rand is a random source that is seeded with the call's ID, so a retried call draws the same numbers.
+	//	// Rand is a random source that callers cannot predict. A retried call draws the same numbers.
 	//	Rand() *rand.Rand
 	Tx = shape.Tx
 	// Batch is a run of records in key order:
@@ -47,7 +47,7 @@ type (
 	Span = shape.Span
 	// Info describes a call to the function that serves it:
 	//
-	//	// ID identifies the call, and seeds its random numbers.
+	//	// ID identifies the call.
 	//	ID CallID
 	//	// Timestamp is the time of a read-write call's writes, or the time that a read-only call reads at. It is
 	//	// the only clock that a function sees.

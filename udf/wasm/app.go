@@ -37,7 +37,8 @@ func (f *Function) App() *appbind.Binding { return f.app }
 // sharesInstances reports whether two functions can run on each other's instances. The functions of an app do, because
 // hundreds of them could not each keep an instance.
 func (f *Function) sharesInstances(other *Function) bool {
-	return f.program == other.program && f.app.SameApp(other.app) && f.entry.Limits.Memory == other.entry.Limits.Memory
+	return f.program == other.program && f.app.SameApp(other.app) &&
+		f.entry.Limits.Memory == other.entry.Limits.Memory && f.hasFixedSeed() == other.hasFixedSeed()
 }
 
 // checkArgument refuses an argument in which the guest would not find the partition that the node has checked, for

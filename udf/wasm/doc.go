@@ -8,8 +8,9 @@
 //
 // What it guarantees:
 //   - A guest can access only its arguments, and what its kind allows of the data of the call: no files,
-//     no network, no environment. Its clock is the call's timestamp, and its random numbers are derived from the call's
-//     ID or, in a range or map function, from its argument and its batch.
+//     no network, no environment. Its clock is the call's timestamp, and its random numbers are derived from the
+//     cluster's secret and the call's ID or, in a range or map function, its argument and its batch.
+//   - No call sees the memory that a call of another user or partition has left (scope.go).
 //   - Data that the guest's manifest does not let it read never enters its memory (I13, udf.Guard and CheckBatch).
 //   - Every pointer and length from a guest is checked against the size of its memory. An invalid one ends the call.
 //   - Memory, tables, results, written bytes, open scans and log lines are bounded (Options, limits.go).
@@ -26,7 +27,7 @@
 //   - The memory of all instances is bounded by Options.PoolBytes, unless the instances in use need more than that.
 //
 // What it never does:
-//   - It does not share instances between functions, and does not run start sections.
+//   - It does not share instances between functions, except those of one app, and does not run start sections.
 //   - It does not occupy a worker while it waits for an instance, or while an accumulator waits for its next batch.
 //   - It does not occupy a worker, or use fuel or time, while a procedure waits for its transaction (procedure.go).
 //   - It does not check the time while a guest computes: only fuel bounds that. Time is checked when the guest calls

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/callctx"
 	"github.com/locuskv/locus/internal/protocol/warning"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/appbind"
@@ -23,7 +24,9 @@ type env struct {
 	store    udf.StoreView // nil: the function may not read
 	tx       udf.StoreTx   // nil: the function may not write
 	info     udf.Info
-	fresh    bool                        // the random numbers are new ones: a pure call has no id that could seed them
+	call     *callctx.Call
+	fresh    bool                        // the random numbers are new ones, because there is no ID to seed them
+	fixed    bool                        // with fresh: their seed is zero instead
 	log      *shape.CallLog              // nil: the call has no log
 	sink     func(function, line string) // Options.Log
 	guard    udf.Guard                   // wraps store and tx; every access goes through it
@@ -288,16 +291,25 @@ func (e *env) random() *rand.ChaCha8 {
 		return e.chacha
 	}
 
-	seed := e.info.ID
 	if e.fresh {
-		_, _ = crand.Read(seed[:]) // never fails
-	} else if e.run != nil {
-		copy(seed[:], e.run.seed())
+		var seed [32]byte
+		if !e.fixed {
+			_, _ = crand.Read(seed[:]) // never fails
+		}
+		e.chacha = rand.NewChaCha8(seed)
+		return e.chacha
+	}
+
+	id := e.info.ID[:]
+	if e.run != nil {
+		id = e.run.seed()
 	}
 	if e.step.export == &exportInit {
 		e.log.Warn(warning.Random, 0, nil)
 	}
-	e.chacha = shape.RandSource(seed)
+	var err error
+	e.chacha, err = e.call.Random(e.function, e.info.Key, id)
+	e.fail(err)
 	return e.chacha
 }
 

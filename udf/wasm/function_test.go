@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/callctx"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"
 	"github.com/locuskv/locus/udf/internal/shape"
@@ -255,7 +256,8 @@ func TestPureSeesNothing(t *testing.T) {
 	require.Equal(t, draw(reader, info), draw(reader, info), "a retry draws the same")
 	require.NotEqual(t, draw(reader, info), draw(reader, udf.Info{ID: udf.CallID{2}}))
 	want := make([]byte, 16)
-	_, _ = shape.RandSource(info.ID).Read(want)
+	source, _ := callctx.Of(ctx).Random(reader.Name(), info.Key, info.ID[:])
+	_, _ = source.Read(want)
 	require.Equal(t, string(want), draw(reader, info))
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/callctx"
 	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"
@@ -316,7 +317,8 @@ func TestRustSDK(t *testing.T) {
 	out, err = function("misc").CallWrite(log, s, info, udf.CodecRaw, []byte("value"))
 	require.NoError(t, err)
 	var random [8]byte
-	_, _ = shape.RandSource(info.ID).Read(random[:])
+	source, _ := callctx.Of(ctx).Random("misc", info.Key, info.ID[:])
+	_, _ = source.Read(random[:])
 	require.Equal(t, string(info.ID[:])+"\x88\x77\x66\x55\x44\x33\x22\x11"+string(random[:])+"the key", string(out.Result))
 	require.Equal(t, "value", s.Data["written"])
 	require.Equal(t, 1500*time.Millisecond, s.TTL["written"])

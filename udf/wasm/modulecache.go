@@ -16,6 +16,10 @@ type program struct {
 	image memoryImage
 	code  *cachedModule[wazero.CompiledModule]
 	cache *moduleCache[wazero.CompiledModule] // holds code
+	// resets says that the module restores its memory before each call, so its instances need no scope.
+	resets bool
+	// hashes says that the module uses Go's package maphash.
+	hashes bool
 	// manifest is set once it has been read, if the module is that of an app. Its functions share it.
 	manifest atomic.Pointer[manifest]
 }

@@ -148,7 +148,7 @@ func TestViewsEvictNoInstanceOfAProcedure(t *testing.T) {
 	f := doGuest(t, Options{PoolBytes: 2 * size})
 	view := compile(t, f.runtime, "read", moduleFile(t, "testdata/tickets_c.wasm"))
 	for range 3 {
-		waiting, err := view.pool.get(ctx)
+		waiting, err := view.pool.get(ctx, view.scopeOf(ctx, nil))
 		require.NoError(t, err)
 		defer view.pool.put(waiting)
 	}

@@ -206,6 +206,7 @@ func (r *Runtime) newFunction(ctx context.Context, name string, p *cachedModule[
 
 // prepare checks and compiles a module.
 func (r *Runtime) prepare(ctx context.Context, module []byte) (*program, error) {
+	resets, hashes := bytes.Contains(module, typeScriptMark), bytes.Contains(module, maphashMark)
 	module, err := restrict(module, r.options.MemoryLimitPages)
 	if err != nil {
 		return nil, err
@@ -218,7 +219,7 @@ func (r *Runtime) prepare(ctx context.Context, module []byte) (*program, error) 
 	if err != nil {
 		return nil, fmt.Errorf("it is not valid WebAssembly: %w", err)
 	}
-	return &program{image: image, code: code, cache: &r.code}, nil
+	return &program{image: image, code: code, cache: &r.code, resets: resets, hashes: hashes}, nil
 }
 
 // inspect checks the exports and imports of a compiled module and reads its manifest, with the pool's first instance
@@ -240,12 +241,13 @@ func (f *Function) inspect(ctx context.Context) error {
 	}
 	m := f.program.value.manifest.Load()
 	if m == nil {
-		i, err := f.pool.get(ctx)
+		i, err := f.pool.get(ctx, scope{})
 		if err != nil {
 			return err
 		}
 		defer func() {
-			i.broken = i.broken || f.entry.Limits.Memory > 0 // it was created before that limit was known
+			// The instance was created before the function's own memory limit was known, and with a fixed seed.
+			i.broken = i.broken || f.entry.Limits.Memory > 0 || i.seeded
 			f.pool.put(i)
 		}()
 		if m, err = i.describe(ctx); err != nil {
@@ -297,10 +299,11 @@ type manifest struct {
 	declaresApplications bool
 }
 
-// describe reads the guest's ABI version and manifest.
-func (i *instance) describe(ctx context.Context) (_ *manifest, err error) {
-	var text []byte
-	_, err = i.enter(ctx, env{}, i.f.bounds(ctx, i.f.Kind()), func(ctx context.Context) error {
+const describing = "manifest"
+
+// manifestText checks the guest's ABI version, and returns its manifest.
+func (i *instance) manifestText(ctx context.Context, b bound) (text []byte, err error) {
+	_, err = i.enter(ctx, env{}, b, func(ctx context.Context) error {
 		version, err := i.call(ctx, &exportVersion)
 		if err != nil {
 			return err
@@ -312,9 +315,15 @@ func (i *instance) describe(ctx context.Context) (_ *manifest, err error) {
 		if err != nil {
 			return err
 		}
-		text, err = i.copyOut(at, "manifest")
+		text, err = i.copyOut(at, describing)
 		return err
 	})
+	return text, err
+}
+
+// describe reads and checks the guest's manifest.
+func (i *instance) describe(ctx context.Context) (*manifest, error) {
+	text, err := i.manifestText(ctx, i.f.bounds(ctx, i.f.Kind()))
 	if err != nil {
 		return nil, err
 	}

@@ -41,6 +41,25 @@ func Anonymous(name string) string { return anonymous + name }
 // IsUser reports whether an owner is a user. Other owners count for limits, but give nobody an exclusive right.
 func IsUser(owner string) bool { return owner != "" && !strings.HasPrefix(owner, anonymous) }
 
+// sentFor begins the owner of a message that a read-write function has sent for a user.
+const sentFor = anonymous + "for:"
+
+// SentFor returns the owner of a message that a read-write function sends. It has none of the owner's rights.
+func SentFor(owner string) string {
+	if user := UserBehind(owner); user != "" {
+		return sentFor + user
+	}
+	return ""
+}
+
+// UserBehind returns the user whose data the work of an owner can have, or "".
+func UserBehind(owner string) string {
+	if user, sent := strings.CutPrefix(owner, sentFor); sent || IsUser(owner) {
+		return user
+	}
+	return ""
+}
+
 // ForBackup returns the claimant of a request that says it belongs to a backup. Only a caller who may do everything
 // is believed.
 func (c Claimant) ForBackup() Claimant {

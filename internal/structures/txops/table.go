@@ -145,11 +145,16 @@ func List(r txn.Reader, t *tables.Table, q tables.Query) (Page, error) {
 }
 
 func list(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
-	page, err := List(tx, t, o.query())
+	q, err := t.Unseal(o.Sealer, o.query())
 	if err != nil {
 		return nil, err
 	}
-	return page.JSON(), nil
+	page, err := List(tx, t, q)
+	if err != nil {
+		return nil, err
+	}
+	page.Next, err = tables.Seal(o.Sealer, page.Next)
+	return page.JSON(), err
 }
 
 func count(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {

@@ -29,6 +29,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -81,6 +82,8 @@ type Op struct {
 	Verbatim bool `json:"-"`
 	// KeepExpiry runs it on tables.Table.KeepingExpiry.
 	KeepExpiry bool `json:"-"`
+	// Sealer seals the cursors of table.list, unless it is nil.
+	Sealer tables.Sealer `json:"-"`
 }
 
 // kind describes the operations with one name.

@@ -200,7 +200,8 @@ func TestEveryAccessIsCounted(t *testing.T) {
 			assert.Contains(t, counted[p.user], p.want, p.user)
 		}
 		assert.Contains(t, counted[locustest.Admin], "vault write")
-		assert.Subset(t, counted[""], []string{"vault message", "vault task_run"})
+		assert.Contains(t, counted["task"], "vault task_run")
+		assert.Contains(t, counted["@for:"+locustest.Admin], "vault message")
 	})
 }
 

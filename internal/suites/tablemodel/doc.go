@@ -9,7 +9,7 @@
 //
 // The tests named TestPathsOf… run the steps of scenario_test.go on each path: outside transactions, and in procedures
 // and views, at home and away. Their guests are in Go and TypeScript, within and outside an app, and are built both by
-// this tree and by the newest release. The paths must also agree on cursors and on the messages of refusals.
+// this tree and by the newest release. The paths must also agree on pages and on the messages of refusals.
 //
 // TestDerived has steps of its own, and compares a table with what its triggers derive from it. To run other seeds:
 //

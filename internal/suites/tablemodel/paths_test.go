@@ -77,12 +77,17 @@ func (w *world) play(s scenario, run runner) (notes [][]string) {
 
 var indexDuplicate = regexp.MustCompile(`^(duplicate \[\w+\]) .*`)
 
+// pageCursor matches the cursor in a note. Only functions seal their cursors.
+var pageCursor = regexp.MustCompile(`^(page \d+ )\S+$`)
+
 // comparableNotes removes from notes what may depend on the path.
 func comparableNotes(s scenario, notes []string) []string {
 	notes = convert(notes, func(note string) string {
 		if s.confined { // a confined function is not told which record has the values
 			note = indexDuplicate.ReplaceAllString(note, "$1")
 		}
+		note = pageCursor.ReplaceAllString(note, "${1}CURSOR")
+		note = strings.TrimSuffix(note, "; start again without a cursor")
 
 		// A message quotes a value as it was sent, and JavaScript spells values in its own way.
 		words := strings.Split(note, " ")

@@ -171,7 +171,7 @@ func (d *Dispatcher) callPure(
 		return
 	}
 	tl.Enter(timeline.Function)
-	began, log := time.Now(), &host.Log{Context: ctx}
+	began, log := time.Now(), &host.Log{Context: d.c.Functions.RunContext(ctx, call.Caller, false)}
 	out, err := f.Runnable.CallPure(log, udf.Codec(call.Codec), call.Argument)
 	fuel.Charge(ctx, out.Fuel)
 	d.c.Functions.Logs.Add(call.Function, log, &locuspb.LoggedCall{Version: f.Version, Caller: authorize.ClaimantOf(ctx).Owner}, err)

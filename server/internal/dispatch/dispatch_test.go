@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
@@ -58,6 +59,7 @@ func newTestDispatcher(t testing.TB, s Store) *Dispatcher {
 		Store: s, Clock: hlc.NewClock(time.Now, 0), Map: m, Refetch: func(context.Context) error { return nil },
 		Disk: &datadir.Admission{Self: 1, Disk: plenty(), Map: m, Store: s}, Loads: load.NewTracker(1, 1, time.Second, time.Now),
 		Functions: functions.NewManager(functions.Config{
+			Gate: new(version.Gate),
 			Node: "here", Native: testFunctions(t), Map: m, List: func(context.Context, string) ([]*locuspb.FunctionInfo, error) { return nil, nil },
 		}),
 	})

@@ -67,9 +67,7 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			if err != nil || !ready {
 				return false, err
 			}
-			if task.Procedure, task.Caller = f.IsProcedure(), ""; task.Procedure {
-				task.Caller = authorize.ClaimantOf(ctx).Owner
-			}
+			task.Procedure, task.Caller = f.IsProcedure(), authorize.ClaimantOf(ctx).Owner
 			task.Origin = d.originOf(ctx, task.Function)
 			if !wait {
 				return d.c.Functions.Kept(task.GetFunction(), task.GetVersion()), nil

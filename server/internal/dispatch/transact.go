@@ -42,6 +42,7 @@ func (d *Dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 	case err != nil:
 		finish(kvclient.ErrorResponse(err))
 	case t.Call != nil:
+		t.Call.Caller = authorize.ClaimantOf(ctx).Owner
 		d.call(ctx, req, t.Call, tl, finish)
 	default:
 		d.commitFor(ctx, req, nil, tl, finish)

@@ -52,6 +52,14 @@ func hostTimestamp() int64
 //go:wasmimport locus call_id
 func hostCallID(buf unsafe.Pointer)
 
+//go:wasmimport locus random
+func hostRandom(buf unsafe.Pointer, bufLen int32)
+
+func seedOf(Host) (seed [32]byte) {
+	hostRandom(unsafe.Pointer(&seed), int32(len(seed)))
+	return seed
+}
+
 //go:wasmimport locus key
 func hostKey(buf unsafe.Pointer, bufLen int32) int64
 

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"strings"
 	"time"
 	"unsafe"
 
@@ -209,6 +210,25 @@ func (t wasmTx) Send(m txn.Message) error {
 	k, kn := at(m.Key)
 	a, an := at(m.Argument)
 	return answer(hostTxSend(m.Keyspace, k, kn, m.Function, int32(codec), a, an))
+}
+
+// SealCursor and OpenCursor implement tables.Sealer.
+func (t wasmTx) SealCursor(plain string) (string, error) { return onCursor("cursor.seal", plain) }
+
+func (t wasmTx) OpenCursor(sealed string) (string, error) { return onCursor("cursor.open", sealed) }
+
+// cursorCharacters are those of a cursor. None of them needs an escape in JSON.
+const cursorCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+
+func onCursor(op, cursor string) (string, error) {
+	if strings.Trim(cursor, cursorCharacters) != "" {
+		return "", nil
+	}
+	answer, refused, err := Do([]byte(`{"op":"` + op + `","cursor":"` + cursor + `"}`))
+	if refused { // the node is from before cluster version 22, so cursors are plain
+		return cursor, err
+	}
+	return strings.Trim(string(answer), `"`), err
 }
 
 //go:wasmimport locus tx_do

@@ -50,10 +50,10 @@ func (t *Tx) end() error {
 // Call describes the call.
 func (t *Tx) Call() shape.Info { return t.host.Info() }
 
-// Rand returns a random source that is seeded with the call's ID, so a retried call draws the same numbers.
+// Rand returns a random source that callers cannot predict. A retried call draws the same numbers.
 func (t *Tx) Rand() *rand.Rand {
 	if t.rand == nil {
-		t.rand = shape.Rand(t.host.Info().ID)
+		t.rand = rand.New(rand.NewChaCha8(seedOf(t.host)))
 	}
 	return t.rand
 }

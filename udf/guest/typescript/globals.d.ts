@@ -4,8 +4,8 @@
 declare const console: Record<"log" | "info" | "debug" | "warn" | "error", (...values: unknown[]) => void>;
 
 /**
- * The random bytes follow from the call's ID, so that a retry gets the same ones. In a range or map function, they
- * follow from the argument and the records. Do not make secrets from them.
+ * Callers cannot predict the random bytes, and a retry gets the same ones. A range or map function can get the same ones
+ * for the same argument and records.
  */
 declare const crypto: {
   getRandomValues<T extends ArrayBufferView>(array: T): T;

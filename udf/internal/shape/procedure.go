@@ -135,7 +135,19 @@ func (e *Entry) asCaller(words []string) (reason string) {
 func AsCaller(o *Options) { o.AsCaller = true }
 
 // ReaderOf hides the writing methods of a view's transaction, so that scans of tables need not prepare for writes.
-func ReaderOf(tx txn.Tx) txn.Reader { return struct{ txn.Reader }{tx} }
+func ReaderOf(tx txn.Tx) txn.Reader {
+	if sealing, ok := tx.(sealingReader); ok {
+		return struct{ sealingReader }{sealing}
+	}
+	return struct{ txn.Reader }{tx}
+}
+
+// sealingReader is a reader that is also a tables.Sealer.
+type sealingReader interface {
+	txn.Reader
+	SealCursor(plain string) (string, error)
+	OpenCursor(sealed string) (string, error)
+}
 
 type infoKey struct{}
 

@@ -91,7 +91,7 @@ type CallID [24]byte
 
 // Info describes a call to the function that serves it.
 type Info struct {
-	// ID identifies the call, and seeds its random numbers.
+	// ID identifies the call.
 	ID CallID
 	// Timestamp is the time of a read-write call's writes, or the time that a read-only call reads at. It is
 	// the only clock that a function sees.
@@ -141,7 +141,7 @@ type Tx interface {
 	// expires; with KeepTTL the expiry of the existing record stays.
 	PutTTL(key, value []byte, ttl time.Duration) error
 	Delete(key []byte) error
-	// Rand is a random source that is seeded with the call's ID, so a retried call draws the same numbers.
+	// Rand is a random source that callers cannot predict. A retried call draws the same numbers.
 	Rand() *rand.Rand
 }
 
@@ -208,16 +208,6 @@ func Collect(options []Option) Options {
 		f(&o)
 	}
 	return o
-}
-
-// Rand returns the random source of a call: ChaCha8, seeded with the call's ID followed by eight zero bytes.
-func Rand(id CallID) *rand.Rand { return rand.New(RandSource(id)) }
-
-// RandSource returns the source behind Rand, which can also be read as bytes.
-func RandSource(id CallID) *rand.ChaCha8 {
-	var seed [32]byte
-	copy(seed[:], id[:])
-	return rand.NewChaCha8(seed)
 }
 
 // CodeBadArgument is the code with which a guest refuses an argument that it can't decode. The host converts it into

@@ -139,6 +139,7 @@ var varying = regexp.MustCompile(strings.Join([]string{
 	`\d{4}-\d\d-\d\dT[\d:.]+Z`,
 	`\b[0-9a-f]{8}(-[0-9a-f]+)+\b`, // a UUID, or the ID of a call
 	`main\.ts:\d+`,
+	`"next":"[^"]+"`, // a sealed cursor
 	`fuel +[\d,]+`,
 	` +[\d.]+( | m|m\d+)s\n`, // the age of a job
 }, "|"))

@@ -97,18 +97,6 @@ func TestGoAppTemplateReturnsAllRows(t *testing.T) {
 	require.Regexp(t, `^passed `, a.out, a.err)
 }
 
-// TestFnBuildWarnsOfMathRand: every instance of a Go module gets the same numbers from the functions of math/rand.
-func TestFnBuildWarnsOfMathRand(t *testing.T) {
-	t.Parallel()
-	for _, path := range []string{"math/rand", "math/rand/v2"} {
-		dir := t.TempDir()
-		save(t, dir, "go.mod", "module dice\ngo 1.27\n")
-		const source = "package main\nimport %q\nfunc init() { println(rand.Int()) }\nfunc main() {}"
-		save(t, dir, "main.go", fmt.Sprintf(source, path))
-		require.Contains(t, locus(t, nil, "fn", "build", dir).err, "warning: the functions of math/rand repeat", path)
-	}
-}
-
 func TestFnBuild(t *testing.T) {
 	to := filepath.Join(t.TempDir(), "square.wasm")
 	a := locus(t, nil, "fn", "build", guestModules+"go/square", "--to", to)

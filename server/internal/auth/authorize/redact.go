@@ -64,7 +64,7 @@ func (c *Checker) redactRun(m *locuspb.RunResponse, run *locuspb.RunRequest) *lo
 
 func redactTask(t *locuspb.Task, user string) *locuspb.Task {
 	hide := redact.Error
-	if t.Caller == user {
+	if t.Procedure && t.Caller == user {
 		hide = redact.ForCaller
 	}
 	return &locuspb.Task{

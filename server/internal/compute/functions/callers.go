@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/callctx"
+	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 )
 
@@ -65,4 +68,13 @@ func (c *Callers) charge(call *locuspb.CallRequest, used uint64) {
 	if v, ok := c.calls.Load(call); ok {
 		fuel.Charge(v.(caller).ctx, used)
 	}
+}
+
+// RunContext returns the context in which a function runs for an owner. Every run needs one, because it selects the
+// instance of a guest.
+func (f *Manager) RunContext(ctx context.Context, owner string, dryRun bool) context.Context {
+	return callctx.With(ctx, &callctx.Call{
+		User: share.UserBehind(owner), DryRun: dryRun, Secret: f.Secret,
+		PlainCursors: f.Gate.Version() < version.SafeDefaults,
+	})
 }

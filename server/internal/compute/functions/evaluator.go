@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/redact"
@@ -88,7 +89,7 @@ func (e *evaluator) evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 		Keys: call.Keys, Post: post,
 	}
 	ctx := e.functions.Callers.contextOf(call)
-	out, err := c.Run(ctx)
+	out, err := c.Run(e.functions.RunContext(ctx, call.Caller, call.DryRun))
 	e.functions.Callers.charge(call, out.Fuel)
 	if errors.Is(err, raftstore.ErrLocked) {
 		return nil, raftstore.ErrLocked // it has not failed, and runs again
@@ -131,14 +132,16 @@ func groupsOf(l keys.Layout, call *locuspb.CallRequest) *locuspb.Span {
 	return &locuspb.Span{Start: first.Start, End: last.End}
 }
 
-// Send implements host.Post: it adds a call to the messages of the one that runs on a store.
-func (e *evaluator) Send(from host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte) error {
-	return e.send(nil, from, keyspace, key, function, codec, argument)
+// post is the host.Post of one call on a key.
+type post struct {
+	*evaluator
+	caller string
+	origin *locuspb.Origin // nil unless it confines the call
 }
 
-// send is Send for a call that an origin confines, or none if that is nil.
-func (e *evaluator) send(
-	o *locuspb.Origin, from host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte,
+// Send adds a call to the messages of the one that runs on a store.
+func (e post) Send(
+	from host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte,
 ) error {
 	s, ok := from.(raftstore.Sender)
 	if !ok {
@@ -156,7 +159,8 @@ func (e *evaluator) send(
 		return err
 	}
 	m := &locuspb.Message{Key: l.Encode(key), Function: function, Argument: bytes.Clone(argument), Codec: uint32(codec)}
-	if o != nil {
+	m.Caller = share.SentFor(e.caller)
+	if o := e.origin; o != nil {
 		if _, err := e.checkOrigin(o, function, m.Key); err != nil {
 			return err
 		}

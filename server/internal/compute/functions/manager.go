@@ -46,9 +46,11 @@ type Config struct {
 	// Scan reads the records of a span in any keyspace.
 	Scan func(context.Context, keys.Span) ([]placement.Record, error)
 	// Gate refuses modules and messages that older programs in the cluster would not understand.
-	Gate  *version.Gate
-	Limit int // of compiled modules; 0: maxCompiled
-	Store ids.StoreID
+	Gate *version.Gate
+	// Secret is callctx.Call.Secret.
+	Secret func() ([]byte, error)
+	Limit  int // of compiled modules; 0: maxCompiled
+	Store  ids.StoreID
 	// Clock is the monotonic clock of the lease; if it is nil, the lease never expires.
 	Clock   func() time.Duration
 	Refresh func() // requests a heartbeat, which renews the lease

@@ -30,24 +30,15 @@ func (f *Manager) Storable(o *locuspb.Origin) *locuspb.Origin {
 	return o
 }
 
-// confinedPost is the host.Post of a confined call on a key.
-type confinedPost struct {
-	*evaluator
-	origin *locuspb.Origin
-}
-
-func (p confinedPost) Send(from host.Store, keyspace string, key []byte, function string, codec udf.Codec, argument []byte) error {
-	return p.send(p.origin, from, keyspace, key, function, codec, argument)
-}
-
 // postOf checks the origin of a call on a key, and returns what sends its messages.
 func (e *evaluator) postOf(call *locuspb.CallRequest) (host.Post, error) {
+	p := post{evaluator: e, caller: call.Caller}
 	if call.Origin == nil {
-		return e, nil
+		return p, nil
 	}
 	confined, err := e.checkOrigin(call.Origin, call.Function, call.Key)
 	if confined {
-		return confinedPost{e, call.Origin}, err
+		p.origin = call.Origin
 	}
-	return e, err
+	return p, err
 }

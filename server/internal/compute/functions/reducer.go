@@ -20,15 +20,15 @@ import (
 type Reducer struct {
 	Function Function
 	Warnings []string // from the steps on this node
+	Owner    string   // for whom the function runs
 	codec    udf.Codec
 	arg      []byte
 	span     *locuspb.Span
 
-	accounts *accounts
-	logs     *Logs
-	name     string
-	used     Usage // by the run on this node; its parts are counted where they run
-	counted  bool  // used has been added to the accounts
+	manager *Manager
+	name    string
+	used    Usage // by the run on this node; its parts are counted where they run
+	counted bool  // used has been added to the accounts
 }
 
 // Reducer resolves the function of a run, and refuses a function that the request can't run. The caller must call
@@ -52,7 +52,7 @@ func (f *Manager) Reducer(ctx context.Context, req *locuspb.RunRequest, version 
 		fn.Release()
 		return nil, err
 	}
-	return &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, accounts: f.accounts, logs: &f.Logs, name: req.Function}, nil
+	return &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, manager: f, name: req.Function}, nil
 }
 
 // mixesTables reports whether a span in a keyspace of partitioned tables reaches beyond one table of one partition.
@@ -73,7 +73,7 @@ func (r *Reducer) Count(err error) {
 		return
 	}
 	r.counted, r.used.Err = true, err
-	r.accounts.add(functionVersion{r.name, r.Function.Version}, &r.used)
+	r.manager.accounts.add(functionVersion{r.name, r.Function.Version}, &r.used)
 }
 
 func (r *Reducer) Version() uint32 { return r.Function.Version }
@@ -89,10 +89,10 @@ func (r *Reducer) Result(ctx context.Context, accs [][]byte) ([]byte, uint64, er
 }
 
 func (r *Reducer) run(ctx context.Context, step func(context.Context, udf.Codec, []byte, [][]byte) (udf.Outcome, error), accs [][]byte) ([]byte, uint64, error) {
-	began, log := time.Now(), &host.Log{Context: ctx}
+	began, log := time.Now(), &host.Log{Context: r.manager.RunContext(ctx, r.Owner, false)}
 	out, err := step(log, r.codec, r.arg, accs)
 	fuel.Charge(ctx, out.Fuel)
-	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version, Span: r.span}, err)
+	r.manager.Logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version, Span: r.span}, err)
 	r.used.Fuel, r.used.Time = r.used.Fuel+out.Fuel, r.used.Time+time.Since(began)
 	r.Warnings = warning.Merge(r.Warnings, log.Warnings()...)
 	return out.Result, out.Fuel, WithLog(err, log)

@@ -82,9 +82,7 @@ func (s *continuousRange) Fire(t *raftstore.Tick) (hlc.Timestamp, error) {
 	s.w.Functions.Audit.Count(s.run.job.Owner, "job", s.layout.ID)
 	t.Job, t.Deadline = s.run.name, s.run.awaitLease()
 	t.Task.Origin = s.w.Functions.Storable(originOf(s.run.job))
-	if s.run.function.IsProcedure() {
-		t.Task.Procedure, t.Task.Caller = true, s.run.job.Owner
-	}
+	t.Task.Procedure, t.Task.Caller = s.run.function.IsProcedure(), s.run.job.Owner
 	return awaitStep(s.run, t.Deadline, func(done func(hlc.Timestamp, error)) { s.w.Store.Fire(s.desc.ID, t, done) })
 }
 

@@ -61,6 +61,7 @@ func workOf(j *locuspb.Job, l keys.Layout) (raftstore.Work, error) {
 	if f := api.JobFunction(w); f != "" {
 		work.Call = &locuspb.CallRequest{Function: f, Version: j.Version, Argument: w.Argument, Codec: locuspb.Codec(w.Codec)}
 		work.Call.Origin = originOf(j)
+		work.Call.Caller = j.Owner
 	} else {
 		work.Until = created
 	}

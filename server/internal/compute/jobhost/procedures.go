@@ -48,7 +48,6 @@ func (r *jobRun) followWithProcedure(id ids.RangeID, f *raftstore.Follow) (_ raf
 	}
 	f.Calls.Most = 1
 	f.Calls.Procedure = true
-	f.Calls.Caller = r.job.Owner
 	return raftstore.Followed{}, false
 }
 

@@ -241,7 +241,7 @@ func (c *call) runOn(ctx context.Context, tx fulltx.Tx, refetch func(context.Con
 	if c.r.Gate.Version() < version.Cancels {
 		ctx = context.WithValue(ctx, appfmt.NoCancels{}, true)
 	}
-	out, err := c.last.Run(ctx, tx)
+	out, err := c.last.Run(c.r.Functions.RunContext(ctx, q.Caller, q.DryRun), tx)
 	fuel.Charge(ctx, out.Fuel)
 	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
 	c.result, _ = redact.Outcome(q, &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}, nil)

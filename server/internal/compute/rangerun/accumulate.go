@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/warning"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
@@ -80,8 +81,12 @@ func resultName(f functions.Function, req *locuspb.RunRangeRequest) string {
 	if req.Function == api.FunctionQuery {
 		argument = operators.GroupsOf(argument)
 	}
+	user := ""
+	if f.Hash != "" { // a guest's accumulator can have what the guest has kept from the user's other runs
+		user = share.UserBehind(req.Owner)
+	}
 	name := sha256.New()
-	for _, s := range []string{req.Function, f.Hash, req.Table} {
+	for _, s := range []string{req.Function, f.Hash, req.Table, user} {
 		_, _ = name.Write(append(binary.AppendUvarint(nil, uint64(len(s))), s...)) // a hash returns no errors
 	}
 	_, _ = name.Write(append([]byte{byte(req.Codec)}, argument...))

@@ -27,7 +27,8 @@ import (
 // Secrets of the cluster in the system keyspace, which only nodes may read:
 //
 //	secret/run  RunKeys: the keys of continuation tokens, of which the last one makes new tokens. The node that needs
-//	            them first creates the first one, on the condition that there is none. Keys are never changed
+//	            them first creates the first one, on the condition that there is none. Keys are never changed.
+//	            Package callctx derives the seeds of calls and the keys of cursors from the last one
 const PrefixSecret = "secret/"
 
 var (
@@ -100,6 +101,16 @@ func (k *Keyring) Current(ctx context.Context) (gateway.Key, bool) {
 	case <-ctx.Done():
 	}
 	return k.current()
+}
+
+// Secret implements callctx.Call.Secret with the current key. It must not wait, because a sequencer can call it.
+func (k *Keyring) Secret() ([]byte, error) {
+	key, ok := k.current()
+	if !ok {
+		mailbox.Signal(k.wanted)
+		return nil, &api.RetryError{Reason: "the node has not read the cluster's secret yet"}
+	}
+	return key.Secret, nil
 }
 
 func (k *Keyring) current() (gateway.Key, bool) {

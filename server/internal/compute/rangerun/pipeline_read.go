@@ -45,7 +45,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Si
 		return nil, err
 	}
 	defer f.Release()
-	log := &host.Log{Context: ctx}
+	log := &host.Log{Context: r.functions.RunContext(ctx, req.Owner, false)}
 	err = w.mapPart(log, f.Runnable, func(batch []byte) error { return sink.Add(ctx, batch) })
 	r.functions.Logs.Add(req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: req.RangeId, Span: req.Span}, err)
 	r.functions.Account(req.Function, f.Version, &functions.Usage{

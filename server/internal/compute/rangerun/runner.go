@@ -237,7 +237,7 @@ func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locu
 	w.rememberedBytes = 0
 	w.warmedBytes, w.helped = 0, 0
 	timeline.From(ctx).Enter(timeline.Function)
-	began, log := time.Now(), &host.Log{Context: ctx}
+	began, log := time.Now(), &host.Log{Context: r.functions.RunContext(ctx, w.req.Owner, false)}
 	err := w.fold(log, f.Runnable)
 	if w.unsuited {
 		r.unsuitable.add(w.name)

@@ -373,7 +373,7 @@ func (c *call) run(ctx context.Context, from txn.Reader, in ids.RangeID, now hlc
 		binary.LittleEndian.PutUint64(p.Info.ID[i:], rand.Uint64())
 	}
 
-	out, err := p.Run(ctx, tx)
+	out, err := p.Run(c.r.c.Functions.RunContext(ctx, c.q.Caller, false), tx)
 	if err != nil && ctx.Err() != nil {
 		err = ctx.Err() // the interruption may have caused the error
 	}

@@ -79,12 +79,6 @@ func build(ctx context.Context, env *cli.Env, p *project.Project) ([]byte, error
 	if err == nil && bytes.Contains(module, []byte("tx_")) { // without the imports of procedures, it is not worth compiling
 		_, err = local.OpenApp(ctx, module, p.CacheDir) // this checks the definition
 	}
-	// Go's runtime seeds this source of math/rand when an instance starts. All instances must get the same seed
-	// there, or they would disagree about hashes and the order of maps. The linker keeps the type only if it is used.
-	if bytes.Contains(module, []byte("rand.runtimeSource")) {
-		fmt.Fprintln(env.Err, "warning: the functions of math/rand repeat their numbers in every instance; "+
-			"use crypto/rand or Tx.Rand")
-	}
 	if err != nil && ctx.Err() == nil {
 		fmt.Fprintln(env.Err, err)
 		return nil, cli.Printed(err)
