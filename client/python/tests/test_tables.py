@@ -32,13 +32,23 @@ def test_a_page_with_a_limit_of_0_is_empty(node: Node) -> None:
 
 
 @pytest.mark.parametrize("bound", ["start", "after", "through", "before"])
-def test_none_as_a_bound_is_reported(node: Node, bound: str) -> None:
-    """Without the warning, a date that a caller left empty silently selects all records."""
+def test_none_as_a_bound_is_refused(node: Node, bound: str) -> None:
+    """Otherwise a date that a caller left empty selects all records."""
     bounds: dict[str, Any] = {bound: None}
-    with ThreadPoolExecutor() as threads, Locus(node.url) as db, pytest.warns(match=f"{bound}=None"):
-        count = threads.submit(db.table("t").count, **bounds)
-        node.receive("/view").answer({"results": [3]})
-        assert count.result(PATIENCE) == 3
+    with Locus(node.url, timeout=1) as db, pytest.raises(ValueError, match=f"{bound} cannot be None"):
+        db.table("t").count(**bounds)
+    assert node.calls.empty()
+
+
+@pytest.mark.parametrize("bound", ["prefix", "start", "end"])
+def test_none_as_a_bound_of_keys_is_refused(node: Node, bound: str) -> None:
+    bounds: dict[str, Any] = {bound: None}
+    with Locus(node.url, timeout=1) as db:
+        with pytest.raises(ValueError, match=f"{bound} cannot be None"):
+            list(db.keyspace("k").scan(**bounds))
+        with pytest.raises(ValueError, match=f"{bound} cannot be None"):
+            db.keyspace("k").query(**bounds)
+    assert node.calls.empty()
 
 
 def test_get_takes_one_request_for_every_type_of_key(node: Node) -> None:

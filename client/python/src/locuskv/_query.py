@@ -103,11 +103,12 @@ def from_pandas(frame: "pandas.DataFrame") -> list[dict[Any, Any]]:
 
 def body_of(arguments: Mapping[str, Any]) -> wire.Fields:
     """Returns the JSON object of a Query or a Join."""
-    body: wire.Fields = {}
+    bounds = {name: given for name, given in arguments.items() if name in ("prefix", "start", "end")}
+    body = wire.span(**bounds)
     for name, given in wire.present(**arguments).items():
+        if name in bounds:
+            continue
         match name:
-            case "prefix" | "start" | "end":
-                body |= wire.keys(**{name: given})
             case "select" | "group_by" | "aggregates":
                 body[name] = wire.strings(given)
             case "partition":

@@ -4,11 +4,13 @@ import math
 from base64 import b64decode
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
+from types import EllipsisType
 from typing import Any
 from urllib.parse import quote
 
 from . import tuples
 from ._json import dumps as dumps
+from ._json import is_null
 from ._json import loads as loads
 
 Key = str | bytes | tuple[tuples.Element, ...]
@@ -31,6 +33,14 @@ def key(given: Key) -> bytes:
 def keys(**named: Key | None) -> Fields:
     """Returns the fields for those keys or bounds that are given."""
     return {f"{name}_base64": key(given) for name, given in named.items() if given is not None}
+
+
+def span(**bounds: Key | EllipsisType) -> Fields:
+    """Is like `keys`, but refuses None, which must not select all keys by accident. An omitted bound is `...`."""
+    for name, given in bounds.items():
+        if is_null(given):
+            raise ValueError(f"{name} cannot be {given!r}; for no bound, leave the argument out")
+    return keys(**{name: given for name, given in bounds.items() if not isinstance(given, EllipsisType)})
 
 
 def key_list(given: Iterable[Key]) -> list[bytes]:

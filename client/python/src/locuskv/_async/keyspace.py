@@ -3,6 +3,7 @@
 import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from types import EllipsisType
 from typing import Any, Literal, TypedDict, Unpack
 
 from .. import _wire as wire
@@ -163,9 +164,9 @@ class AsyncKeyspace(AsyncSource, AsyncReader):
     async def scan(
         self,
         *,
-        prefix: Key | None = None,
-        start: Key | None = None,
-        end: Key | None = None,
+        prefix: Key | EllipsisType = ...,
+        start: Key | EllipsisType = ...,
+        end: Key | EllipsisType = ...,
         limit: int | None = None,
         reverse: bool = False,
         at: Time | None = None,
@@ -174,7 +175,7 @@ class AsyncKeyspace(AsyncSource, AsyncReader):
 
         All are read at one timestamp, even if the scan has to continue on another node.
         """
-        span = wire.keys(prefix=prefix, start=start, end=end)
+        span = wire.span(prefix=prefix, start=start, end=end)
         request = self._request("GET", limit=limit, reverse=reverse, at=at, **span)
         stream, params = AsyncStream(self._transport, request), request.params
         try:

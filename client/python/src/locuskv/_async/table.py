@@ -206,9 +206,7 @@ def _fields_of(selection: Bounds) -> Fields:
         raise TypeError(f"unexpected keyword argument {unknown.pop()!r}")
     for bound in ("start", "after", "through", "before"):
         given = selection.get(bound, "")
-        if given is None:  # Released programs pass on their optional arguments, so this cannot be an error.
-            warnings.warn(f"{bound}=None does not limit the records; leave the argument out for that", stacklevel=3)
-        elif is_null(given):  # As null, it would select everything.
-            raise ValueError(f"{bound} cannot be {given}")
+        if is_null(given):  # It must not select everything.
+            raise ValueError(f"{bound} cannot be {given}; for no bound, leave the argument out")
     fields = {"from" if name == "start" else name: given for name, given in selection.items()}
     return fields | {"equal": _values(selection.get("equal", ()))}

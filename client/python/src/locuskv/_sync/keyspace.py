@@ -4,6 +4,7 @@
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Iterable, Mapping, Sequence
+from types import EllipsisType
 from typing import Any, Literal, TypedDict, Unpack
 
 from .. import _wire as wire
@@ -164,9 +165,9 @@ class Keyspace(Source, Reader):
     def scan(
         self,
         *,
-        prefix: Key | None = None,
-        start: Key | None = None,
-        end: Key | None = None,
+        prefix: Key | EllipsisType = ...,
+        start: Key | EllipsisType = ...,
+        end: Key | EllipsisType = ...,
         limit: int | None = None,
         reverse: bool = False,
         at: Time | None = None,
@@ -175,7 +176,7 @@ class Keyspace(Source, Reader):
 
         All are read at one timestamp, even if the scan has to continue on another node.
         """
-        span = wire.keys(prefix=prefix, start=start, end=end)
+        span = wire.span(prefix=prefix, start=start, end=end)
         request = self._request("GET", limit=limit, reverse=reverse, at=at, **span)
         stream, params = Stream(self._transport, request), request.params
         try:

@@ -3,6 +3,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from types import EllipsisType
 from typing import Any, overload
 
 from .. import _threads as runtime
@@ -69,14 +70,14 @@ class ReadKeyspace(Reader):
     def scan(
         self,
         *,
-        prefix: Key | None = None,
-        start: Key | None = None,
-        end: Key | None = None,
+        prefix: Key | EllipsisType = ...,
+        start: Key | EllipsisType = ...,
+        end: Key | EllipsisType = ...,
         limit: int = 2**31 - 1,
         reverse: bool = False,
     ) -> list[Entry]:
         """Returns the entries with a prefix, or from `start` up to but excluding `end`."""
-        span = wire.keys(prefix=prefix, start=start, end=end)
+        span = wire.span(prefix=prefix, start=start, end=end)
         [found] = self._read({"op": "scan", "keyspace": self.name, "limit": limit, "reverse": reverse} | span)
         return [entry_of(record) for record in found["records"]]
 
