@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/hlc"
 )
 
 // BulkReplaced describes a record that a write of a BulkWriter replaced or deleted.
@@ -30,6 +31,8 @@ type BulkRefused struct {
 	Key, Value []byte
 	// Number is the write's number, counted from 1 in the order in which Put and Delete accepted the writes.
 	Number uint64
+	// Expires is the time that the write has from ExpiresAt, or 0.
+	Expires Timestamp
 	// Found has the condition and the current record of the key.
 	Found *ConditionError
 	// Own says that this writer has written the key before; see BulkReplaced.Own.
@@ -141,6 +144,7 @@ func (w *BulkWriter) writeAnyway(b *bulkWrite, why *api.ConditionError) bool {
 	w.calls.Lock()
 	defer w.calls.Unlock()
 	return w.events.Refused(BulkRefused{
-		Key: b.key(), Value: bytes.Clone(m.Value), Number: b.number, Found: found, Own: found.Exists && w.own.own(m.Key, found.Current.Timestamp),
+		Key: b.key(), Value: bytes.Clone(m.Value), Number: b.number, Expires: Timestamp(hlc.Timestamp(0).AddMillis(m.ExpiresMs)),
+		Found: found, Own: found.Exists && w.own.own(m.Key, found.Current.Timestamp),
 	})
 }

@@ -39,7 +39,7 @@ def imported(file, field):
     of the first one that did."""
 
     def rows(locus):
-        told = json.loads(locus("import", str(file), "--key", "country/" + field, "-o", "json"))
+        told = json.loads(locus("import", str(file), "--key", "country/" + field, "--replace", "-o", "json"))
         return [[told.get(name) for name in ("records", "replaced_in_files", "first_replaced_in_files")]]
 
     return Question(

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
@@ -26,30 +25,29 @@ const (
 	// A round has up to loadRecords records and loadBytes bytes. As much again can wait for the next round.
 	loadRecords = 16 * tables.BatchRecords
 	loadBytes   = 16 << 20
-	// After assumeAfter batches in a row that have replaced nothing, a batch assumes that its keys are new too.
+	// After assumeAfter batches in a row that have found no stored record, a batch assumes that its keys are new too.
 	assumeAfter = 4
 	// batchRecords is the most records that a transaction of DeleteAll deletes. A round of a Loader also gets one more
 	// writer for each batchRecords small records.
 	batchRecords = 128
-	// maxGiven bounds the records that a resumed import remembers, in about 20 bytes each. If a record beyond that
-	// bound is stored, a later record with its key counts as differing, and does not replace it.
-	maxGiven = 10_000_000
 )
+
+// ErrDiffers is why a Loader leaves out a record that would replace a different one.
+var ErrDiffers = errors.New("the table has a different record with its primary key")
 
 // Record is a record for a Loader.
 type Record struct {
 	Number int64 // identifies the record to the caller
 	JSON   []byte
 	TTL    time.Duration // 0 means the table's default
-	// Replaced tells the done callback that a record with the same primary key existed.
-	Replaced bool
-	// Differs tells the done callback that Resume has left another record with the same primary key in place.
-	Differs bool
+	// Exists tells the done callback that the table had a record with the same primary key. Without Loader.Replace, that
+	// record has stayed, and it is equal to this one unless the refusal is ErrDiffers.
+	Exists bool
 
 	row     *tables.Row
 	key     []byte
 	place   []byte // the sort key within a round; records that depend on each other have the same
-	settled bool   // the outcome is final: the record is stored, refused, or skipped by Resume
+	settled bool   // the outcome is final: the record is stored or refused
 	refusal error
 }
 
@@ -59,9 +57,9 @@ type Record struct {
 // It works in rounds, each with the records that were added during the previous one. A round is sorted by key and cut
 // into batches, so that each of these touches few ranges and partitions.
 type Loader struct {
-	// Resume leaves stored records and their expiry alone, and counts an equal one as written. A record still replaces
-	// an earlier one of the same input. Set it before the first Add.
-	Resume bool
+	// Replace lets a record replace the one with its primary key. Otherwise stored records and their expiry stay as they
+	// are. Set it before the first Add.
+	Replace bool
 
 	db     *client.DB
 	table  *tables.Table
@@ -69,28 +67,23 @@ type Loader struct {
 	names  []string // of spec
 	ofApp  bool     // the table belongs to an app or has a schema, so its records get the declared names
 	unique bool     // the table has a unique index
-	write  func(*tables.Table, txn.Tx, *tables.Row) error
 	queue  chan *Record
 	room   *semaphore.Weighted     // for the bytes in queue
 	admit  func(bytes int64) error // waits for room, unless the loader has failed
 	rounds *errgroup.Group
 	pace   tables.Pace
-	fresh  atomic.Int64 // how many batches in a row have replaced nothing
+	fresh  atomic.Int64 // how many batches in a row have found no stored record
 
 	spellings map[string]string // maps a declared name to another case in which a record has spelled it
-	given     map[uint64]bool   // with Resume, the hashes of the records so far; changed only between rounds
 
 	mu    sync.Mutex // serializes the calls of done, and guards unset
 	done  func(Record, error)
 	unset []tables.Field
 }
 
-// NewLoader starts a loader, which the caller must close. write is (*tables.Table).Put or Insert. done is called for
-// each record when it is committed, or with the reason why it is left out.
-func NewLoader(
-	ctx context.Context, db *client.DB, t *tables.Table,
-	write func(*tables.Table, txn.Tx, *tables.Row) error, done func(Record, error),
-) (*Loader, error) {
+// NewLoader starts a loader, which the caller must close. done is called for each record when it is committed, or with
+// the reason why it is left out.
+func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, done func(Record, error)) (*Loader, error) {
 	spec, err := stored(ctx, db, t)
 	if err != nil {
 		return nil, err
@@ -107,11 +100,9 @@ func NewLoader(
 		names:     spec.Names(),
 		ofApp:     ofApp || spec.Schema != nil,
 		unique:    slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique }),
-		write:     write,
 		queue:     make(chan *Record, loadRecords),
 		room:      semaphore.NewWeighted(loadBytes),
 		spellings: map[string]string{},
-		given:     map[uint64]bool{},
 		done:      done,
 		unset:     spec.Fields(),
 	}
@@ -159,8 +150,8 @@ func (l *Loader) Add(r Record) bool {
 	return true
 }
 
-// respell notes the names that a record has in another case, and corrects them as the write would. Resume can then
-// compare the record with the stored one.
+// respell notes the names that a record has in another case, and corrects them as the write would. The record can
+// then be compared with the stored one.
 func (l *Loader) respell(record []byte) []byte {
 	respelled, changed := tables.Respell(record, l.names)
 	maps.Copy(l.spellings, changed)
@@ -204,12 +195,11 @@ func (l *Loader) drain(ctx context.Context) error {
 
 // writeRound writes records concurrently, but gives those that depend on each other to one writer, in their order.
 func (l *Loader) writeRound(ctx context.Context, round []*Record, weight int64) error {
-	if l.unique || l.Resume {
+	if l.unique {
 		if err := l.compare(ctx, round); err != nil {
 			return err
 		}
 	}
-	round = slices.DeleteFunc(round, func(r *Record) bool { return r.settled })
 	slices.SortStableFunc(round, func(a, b *Record) int { return bytes.Compare(a.place, b.place) })
 
 	// Cut the round into shares of about equal length, but never between two records with the same place.
@@ -229,12 +219,11 @@ func (l *Loader) writeRound(ctx context.Context, round []*Record, weight int64) 
 	return writers.Wait()
 }
 
-// compare reads the stored records, to find out which records of a round depend on each other, and which Resume can
-// skip. Records depend on each other if they share a claim. A record claims its primary key, its values in unique
-// indexes, and those of the stored record that it replaces, because it frees them.
+// compare reads the stored records, to find out which records of a round depend on each other. They do if they share a
+// claim. A record claims its primary key, its values in unique indexes, and those of the stored record that it replaces,
+// because it frees them.
 func (l *Loader) compare(ctx context.Context, round []*Record) error {
 	var claims [][]string
-	pending := map[string]bool{} // the keys that an earlier record of the round is going to write
 	for chunk := range slices.Chunk(round, tables.BatchRecords) {
 		keys := make([][]byte, len(chunk))
 		for i, r := range chunk {
@@ -246,18 +235,8 @@ func (l *Loader) compare(ctx context.Context, round []*Record) error {
 		}
 
 		for i, r := range chunk {
-			key := string(r.key)
-			if l.Resume {
-				equal := !pending[key] && bytes.Equal(before[i].Value, r.row.JSON)
-				r.Differs = !equal && l.keeps(before[i].Value)
-				r.settled = equal || r.Differs
-				pending[key] = !r.settled
-				if len(l.given) < maxGiven {
-					l.given[xxhash.Sum64(r.row.JSON)] = true
-				}
-			}
 			claims = append(claims, slices.Concat(
-				[]string{key},
+				[]string{string(r.key)},
 				l.table.UniqueValues(l.spec, r.row.JSON),
 				l.table.UniqueValues(l.spec, before[i].Value),
 			))
@@ -269,11 +248,6 @@ func (l *Loader) compare(ctx context.Context, round []*Record) error {
 		round[i].place = round[last].key
 	}
 	return nil
-}
-
-// keeps reports whether Resume must not replace a stored value, because it is none of the records that were added.
-func (l *Loader) keeps(stored []byte) bool {
-	return l.Resume && stored != nil && !l.given[xxhash.Sum64(stored)]
 }
 
 // components returns, for each set, the index of the last set that a chain of intersections connects it to
@@ -315,7 +289,7 @@ func (l *Loader) writeInOrder(ctx context.Context, records []*Record) error {
 		l.fresh.Add(1)
 		for _, r := range records[:n] {
 			r.settled = true
-			if r.Replaced {
+			if r.Exists {
 				l.fresh.Store(0)
 			}
 		}
@@ -352,17 +326,18 @@ func (l *Loader) writeBatch(b tables.Batch, records []*Record) (n int, err error
 	for ; err == nil && n < len(records) && !b.Full(); n++ {
 		r := records[n]
 		stored, _, _ := tx.Get(keyspace, r.key) // after an error, the write fails too
-		r.Replaced = stored != nil
+		r.Exists, r.refusal = stored != nil, nil
 
-		// Another writer may have stored the key since compare has read it.
-		r.Differs = l.keeps(stored)
-		if r.Differs {
-			r.refusal = nil // an earlier run of the transaction may have set it
+		// The transaction has read the key, so it cannot replace a record that another writer stores meanwhile.
+		if r.Exists && !l.Replace {
+			if !bytes.Equal(stored, r.row.JSON) {
+				r.refusal = ErrDiffers
+			}
 			continue
 		}
 
 		// An invalid or duplicate record is only left out. Any other error ends the batch.
-		r.refusal = txops.Refuse(l.write(l.table.WithTTL(r.TTL), tx, r.row))
+		r.refusal = txops.Refuse(l.table.WithTTL(r.TTL).Put(tx, r.row))
 		refusal, ok := r.refusal.(*txops.Refusal)
 		leftOut := ok && (refusal.Code == txops.CodeInvalid || refusal.Code == txops.CodeDuplicate)
 		if !leftOut {

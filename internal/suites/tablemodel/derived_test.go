@@ -264,13 +264,14 @@ func (s *shop) put(o order, ttl time.Duration) {
 
 // load imports all rows of a tenant.
 func (s *shop) load() {
-	loader, err := tableclient.NewLoader(s.t.Context(), s.db, s.orders, (*tables.Table).Put, func(r tableclient.Record, err error) {
+	loader, err := tableclient.NewLoader(s.t.Context(), s.db, s.orders, func(r tableclient.Record, err error) {
 		assert.NoError(s.t, err)
-		if !r.Replaced {
+		if !r.Exists {
 			s.inserted++
 		}
 	})
 	require.NoError(s.t, err)
+	loader.Replace = true
 	o := s.draw()
 	for o.ID = range 6 {
 		loader.Add(tableclient.Record{JSON: s.nextVersion(o), TTL: s.drawTTL()})

@@ -35,14 +35,15 @@ func bulkRow(i int) string { return fmt.Sprintf(`{"p":%d,"id":%d,"v":%d}`, i/100
 func load(t *testing.T, db *client.DB, table *tables.Table, n int, row func(int) string) (replaced int) {
 	t.Helper()
 	written := 0
-	l := must(tableclient.NewLoader(ctx, db, table, (*tables.Table).Put, func(r tableclient.Record, refusal error) {
+	l := must(tableclient.NewLoader(ctx, db, table, func(r tableclient.Record, refusal error) {
 		if refusal == nil {
 			written++
 		}
-		if r.Replaced {
+		if r.Exists {
 			replaced++
 		}
 	}))
+	l.Replace = true
 	for i := range n {
 		l.Add(tableclient.Record{JSON: []byte(row(i))})
 	}
@@ -195,8 +196,7 @@ func TestT50APrefetchedDuplicateIsChecked(t *testing.T) {
 }
 
 // TestAnImportIsSequential compares imports with a model. Their records repeat keys, and take and free each other's values
-// in a unique index on an array. The second one resumes with records of which some are stored, and so
-// replaces only what it has had as input.
+// in a unique index on an array. The second one replaces nothing.
 func TestAnImportIsSequential(t *testing.T) {
 	for _, name := range []string{"t", "box:t"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -206,13 +206,12 @@ func TestAnImportIsSequential(t *testing.T) {
 			values := map[int][]int{}
 			owners := map[int]int{}
 			row := func(id int, a []int) string { return fmt.Sprintf(`{"p":%d,"id":%d,"a":[%d,%d]}`, id%5, id, a[0], a[1]) }
-			for _, resume := range []bool{false, true} {
+			for _, replace := range []bool{true, false} {
 				want, refused := make([]bool, 800), make([]bool, 800)
-				l := must(tableclient.NewLoader(ctx, db, table, (*tables.Table).Put, func(r tableclient.Record, refusal error) {
+				l := must(tableclient.NewLoader(ctx, db, table, func(r tableclient.Record, refusal error) {
 					refused[r.Number] = refusal != nil
 				}))
-				l.Resume = resume
-				given := map[string]bool{}
+				l.Replace = replace
 				for i := range want {
 					id := 1 + random.IntN(400)
 					a := []int{id/4*12 + random.IntN(12), id/4*12 + random.IntN(12)}
@@ -220,9 +219,8 @@ func TestAnImportIsSequential(t *testing.T) {
 						a = values[id]
 					}
 					l.Add(tableclient.Record{Number: int64(i), JSON: []byte(row(id, a))})
-					kept := resume && values[id] != nil && !given[row(id, values[id])]
-					given[row(id, a)] = true
-					if kept {
+					if !replace && values[id] != nil {
+						want[i] = !slices.Equal(values[id], a)
 						continue
 					}
 					if want[i] = slices.ContainsFunc(a, func(v int) bool { return owners[v] != 0 && owners[v] != id }); !want[i] {

@@ -40,7 +40,7 @@ func TestAllThatATenantDoes(t *testing.T) {
 		require.NoError(t, tableclient.Protect(ctx, db, seats))
 
 		require.NoError(t, tableclient.WriteRecords(ctx, db, txops.Op{Op: "table.insert", Table: "box:seats"}, []byte(`{"tenant":"acme","id":1,"code":"A"}`)))
-		loader, err := tableclient.NewLoader(ctx, db, seats, (*tables.Table).Put, func(tableclient.Record, error) {})
+		loader, err := tableclient.NewLoader(ctx, db, seats, func(tableclient.Record, error) {})
 		require.NoError(t, err)
 		require.True(t, loader.Add(tableclient.Record{JSON: []byte(`{"tenant":"acme","id":2,"code":"B"}`)}))
 		require.NoError(t, loader.Close())

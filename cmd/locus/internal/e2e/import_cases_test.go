@@ -41,11 +41,11 @@ func importCases(t *testing.T) []importCase {
 		return importCase{name: name, files: []string{text}, flags: "--key id", then: abc}
 	}
 	return []importCase{
-		{name: "equal keys in a file", files: []string{"day,temp\n2026-01-01,4\n2026-01-01,7\n"}, flags: "--key day",
+		{name: "equal keys in a file", files: []string{"day,temp\n2026-01-01,4\n2026-01-01,7\n"}, flags: "--key day --replace",
 			err:  "2 records under 1 key: 1 replaced others of this file, first 2026-01-01\n",
 			then: []then{{"get 2026-01-01", "{\"day\":\"2026-01-01\",\"temp\":7}\n"}}},
-		{name: "equal keys, refused", files: []string{"day,temp\n2026-01-01,4\n2026-01-01,7\n2026-01-02,8\n"}, flags: "--key day --no-replace", code: 1,
-			err:  "--no-replace: 1 record left out whose key another of this file has, first record 2, key 2026-01-01\n",
+		{name: "equal keys, refused", files: []string{"day,temp\n2026-01-01,4\n2026-01-01,7\n2026-01-02,8\n"}, flags: "--key day", code: 1,
+			err:  "1 record left out whose key a different record of this file has, first record 2, key 2026-01-01; ",
 			then: []then{{"scan", "2026-01-01\t{\"day\":\"2026-01-01\",\"temp\":4}\n2026-01-02\t{\"day\":\"2026-01-02\",\"temp\":8}\n"}}},
 		{name: "dir and name that run into each other", files: []string{"dir,name\n/a/,b\n/a,/b\n"}, flags: "--key dir/name", code: 1,
 			err:  `first record 2: dir "/a" with name "/b" and dir "/a/" with name "b" both make the key /a//b`,
@@ -53,7 +53,7 @@ func importCases(t *testing.T) []importCase {
 		{name: "dir and name, the other way round", files: []string{"dir,name\n/a,/b\n/a/,b\n/c/,d\n"}, flags: "--key dir/name", code: 1,
 			err:  `dir "/a/" with name "b" and dir "/a" with name "/b" both make the key /a//b`,
 			then: []then{{"scan", "/a//b\t{\"dir\":\"/a\",\"name\":\"/b\"}\n/c//d\t{\"dir\":\"/c/\",\"name\":\"d\"}\n"}}},
-		{name: "dir and name again", files: []string{"dir,name,n\n/a/,b,1\n/a/,b,2\n"}, flags: "--key dir/name",
+		{name: "dir and name again", files: []string{"dir,name,n\n/a/,b,1\n/a/,b,2\n"}, flags: "--key dir/name --replace",
 			err:  "2 records under 1 key: 1 replaced others of this file, first /a//b\n",
 			then: []then{{"get /a//b", "{\"dir\":\"/a/\",\"name\":\"b\",\"n\":2}\n"}}},
 		{name: "numbers that are names", files: []string{"build,n\n3e10,1\n30000000000,2\n7d12,3\n"}, flags: "--key n",
@@ -104,7 +104,7 @@ func importCases(t *testing.T) []importCase {
 		{name: "the second of two tables and a note", files: []string{"a,b\n7,2\n\nTwo\nc,d\n8,3\n9,4\nprovisional\n"}, flags: "--key c --skip 4 --rows 2",
 			out: "imported 2 records", then: []then{{"scan", "8\t{\"c\":8,\"d\":3}\n9\t{\"c\":9,\"d\":4}\n"}}},
 		{name: "escapes of a database", files: []string{"id\tt\nx\ta\\tb\ny\t\\N\n"}, flags: "--key id --escapes", then: []then{{"get x", `{"id":"x","t":"a\tb"}`}, {"get y", `{"id":"y"}`}}},
-		{name: "several files", files: []string{"a,b\n1,1\n2,2\n", "a,b\n3,3\n2,4\n"}, flags: "--key a", out: "imported 4 records",
+		{name: "several files", files: []string{"a,b\n1,1\n2,2\n", "a,b\n3,3\n2,4\n"}, flags: "--key a --replace", out: "imported 4 records",
 			err: "4 records under 3 keys: 1 replaced others of these files, first 2\n", then: []then{{"get 2", "{\"a\":2,\"b\":4}\n"}}},
 		{name: "several files, refused", files: []string{"a,b\n1,1\n2,2\n", "a,b\n3,3\n2,4\n"}, flags: "--key a --no-replace", code: 1, out: "imported 3 records",
 			err: "first record 2 of ", then: []then{{"get 2", "{\"a\":2,\"b\":2}\n"}}},

@@ -116,7 +116,7 @@ func TestImportDumpLeavesOut(t *testing.T) {
 		env := node(t)
 		const ids = `{"_id":1}{"_id":"1"}{"_id":2}`
 		in := ids + `{"_id":"big","v":"` + strings.Repeat("x", keys.MaxValueLen) + `"}{"_id":"` + strings.Repeat("k", keys.MaxKeyLen+1) + `"}{"_id":3}`
-		for replaced := range 2 {
+		for again := range 2 {
 			got := locusWith(t, in, env, "import", "-", "--format", "mongoexport", "-o", "json")
 			require.Equal(t, 1, got.code)
 			require.Contains(t, got.err, "record 4, key big, is left out: the value has")
@@ -124,7 +124,7 @@ func TestImportDumpLeavesOut(t *testing.T) {
 			require.Contains(t, got.err, `_id "1" and _id 1 both make the key 1; with --json-keys their keys differ`)
 			var sum importcmd.ImportedJSON
 			require.NoError(t, json.Unmarshal([]byte(got.out), &sum))
-			require.Equal(t, []int64{3, 3, int64(3 * replaced)}, []int64{sum.Records, sum.Refused, sum.ReplacedEarlier})
+			require.Equal(t, []int64{3, 3, int64(3 * again)}, []int64{sum.Records, sum.Refused, sum.Unchanged})
 			locus(t, env, "scan").is(t, "1\t{\"_id\":1}\n2\t{\"_id\":2}\n3\t{\"_id\":3}\n")
 		}
 		require.Zero(t, locusWith(t, ids, env, "import", "-", "--format", "mongoexport", "--json-keys").code)

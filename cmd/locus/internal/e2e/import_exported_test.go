@@ -138,11 +138,11 @@ func TestImportOfExportedFiles(t *testing.T) {
 		cut := write("cut", `{"key":"c","value":"1","timestamp":"1.00000"}`+"\n"+`{"key":"d","val`)
 		csv := write("csv", "id,n\n1,2\n")
 
-		got := locus(t, env, "import", a, none, b)
+		got := locus(t, env, "import", a, none, b, "--replace")
 		require.Zero(t, got.code, got.err)
 		require.Contains(t, got.err, "3 records under 2 keys")
 		locus(t, env, "scan").is(t, "a\t2\nb\t1\n")
-		require.Contains(t, locus(t, env, "import", a, "--no-replace").err, "1 record left out whose key was there before, first record 1, key a")
+		require.Contains(t, locus(t, env, "import", a).err, "1 record left out whose key a different record had before, first record 1, key a")
 
 		got = locus(t, env, "import", cut)
 		require.Equal(t, cli.StatusFailed, got.code)

@@ -22,8 +22,8 @@ func TestFailedImportReportsReplacedRecords(t *testing.T) {
 			want string
 		}{
 			{text: "id,n\na,1\nb,2\n"},
-			{"id,n\na,3\nb,4\n,5\n", "", "2 records replaced earlier ones, first a\n"},
-			{"id,n\na,6\nc,7\n,8\n", "--no-replace", "--no-replace: 1 record left out whose key was there before, first record 1, key a"},
+			{"id,n\na,3\nb,4\n,5\n", "--replace", "2 records replaced earlier ones, first a\n"},
+			{"id,n\na,6\nc,7\n,8\n", "", "1 record left out whose key a different record had before, first record 1, key a"},
 		} {
 			require.NoError(t, os.WriteFile(file, []byte(c.text), 0o600))
 			args := []string{"import", file, "--key", "id", "--text"}

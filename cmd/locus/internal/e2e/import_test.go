@@ -23,7 +23,7 @@ import (
 	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
-// TestImportAgain: importing a file again succeeds, and reports that it replaced the records.
+// TestImportAgain: an import replaces records only with --replace, and reports that.
 func TestImportAgain(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)
@@ -39,16 +39,16 @@ func TestImportAgain(t *testing.T) {
 		require.NotContains(t, first.err, "replaced")
 		require.Zero(t, result.ReplacedEarlier+result.ReplacedOwn+result.ReplacedUnknown+result.Refused)
 
-		again, result := load("day,n\nmon,4\nmon,5\nwed,6\n")
+		again, result := load("day,n\nmon,4\nmon,5\nwed,6\n", "--replace")
 		require.Zero(t, again.code)
 		require.Contains(t, again.err, "2 records replaced earlier ones, first mon/0000\n")
 		require.EqualValues(t, 2, result.ReplacedEarlier)
 		require.Equal(t, "mon/0000", result.FirstEarlier)
 		require.EqualValues(t, 3, result.Records)
 
-		refused, result := load("day,n\nmon,7\nmon,8\nmon,9\n", "--no-replace")
+		refused, result := load("day,n\nmon,7\nmon,8\nmon,9\n")
 		require.Equal(t, 1, refused.code)
-		require.Contains(t, refused.err, "--no-replace: 2 records left out whose key was there before, first record 1, key mon/0000\n")
+		require.Contains(t, refused.err, "2 records left out whose key a different record had before, first record 1, key mon/0000; ")
 		require.EqualValues(t, 1, result.Records)
 		require.EqualValues(t, 2, result.Refused)
 		locus(t, env, "scan", "--prefix", "mon/").is(t, "mon/0000\t{\"day\":\"mon\",\"n\":4}\nmon/0001\t{\"day\":\"mon\",\"n\":5}\nmon/0002\t{\"day\":\"mon\",\"n\":9}\n")

@@ -101,6 +101,6 @@ func TestImportReportsLosses(t *testing.T) {
 		got := locusWith(t, csv, env, "import", "-", "--key", "id", flag)
 		require.Equal(t, 1, strings.Count(got.err, "--empty-strings keeps the strings"), got.err)
 	}
-	require.Zero(t, locusWith(t, csv, env, "import", "-", "--key", "id", "--empty-strings").code)
+	require.Zero(t, locusWith(t, csv, env, "import", "-", "--key", "id", "--empty-strings", "--replace").code)
 	locus(t, env, "get", "3").is(t, `{"id":3,"s":""}`+"\n")
 }

@@ -26,14 +26,14 @@ func TestTableImportInFileOrder(t *testing.T) {
 		for _, file := range []struct {
 			rows  int
 			flags string
-		}{{300, "--no-replace"}, {2500, ""}, {500, ""}} {
+		}{{300, ""}, {2500, "--replace"}, {500, "--replace"}} {
 			csv, refused := "id,a,b\n", 0
 			for range file.rows {
 				id, r := random.IntN(3000), row{random.IntN(4000), max(0, random.IntN(8000)-6000)}
 				csv += fmt.Sprintf("%d,%d,%d\n", id, r.a, r.b)
 				taken := false
 				for other, o := range model {
-					taken = taken || other == id && file.flags != "" || other != id && (o.a == r.a || o.b == r.b && r.b != 0)
+					taken = taken || other == id && file.flags == "" && o != r || other != id && (o.a == r.a || o.b == r.b && r.b != 0)
 				}
 				if taken {
 					refused++
@@ -101,7 +101,7 @@ func TestTableImport(t *testing.T) {
 		for i := range 3000 {
 			csv += fmt.Sprintf("%d,%d,c%d,%d\n", i%100, i%1500, i%1500, i)
 		}
-		imported := locusWith(t, csv+"7,,x,1\n", env, "table", "import", "box:seats", "-")
+		imported := locusWith(t, csv+"7,,x,1\n", env, "table", "import", "box:seats", "-", "--replace")
 		require.Equal(t, 1, imported.code)
 		require.Contains(t, imported.out, "imported 3,000 records")
 		require.Contains(t, imported.err, `record 3001 is left out: invalid argument: box:seats: the record lacks the key field "n"`)
@@ -110,7 +110,7 @@ func TestTableImport(t *testing.T) {
 		require.NotRegexp(t, `"price":(\d{1,3}|1[0-4]\d\d)}`, run("scan box:seats").out, "later records replace earlier ones")
 
 		again := locusWith(t, "hall,n,code\n7,7,new\n7,9000,c107\n7,9001,new\n", env, "table", "import", "box:seats", "-", "--no-replace", "-o", "json")
-		require.JSONEq(t, `{"records":1,"replaced":0,"refused":2}`, again.out)
+		require.JSONEq(t, `{"records":1,"replaced":0,"refused":2,"differing":1}`, again.out)
 		run("delete box:seats 7 --all --after 7").is(t, "deleted 15 records\n")
 		run("delete box:seats --all").is(t, "deleted 1,486 records\n")
 		require.Equal(t, 0, run("check box:seats").code)

@@ -41,7 +41,7 @@ func TestTableImportStoresWhatTheFileSays(t *testing.T) {
 			{`{"id":1}`, "--types rating=number", `{"id":1}`, `no record has the top-level field "rating"`},
 			{`{"id":1,"n":2}`, "--delimiter ;", `{"id":1,"n":2}`, "do not apply to json"},
 		} {
-			got := run(c.file, "import t - "+c.flags)
+			got := run(c.file, "import t - --replace "+c.flags)
 			assert.Zero(t, got.code, got.err)
 			assert.Contains(t, got.err, c.note, c.file)
 			assert.Equal(t, c.stored+"\n", run("", "scan t").out, c.file)
@@ -164,7 +164,7 @@ func TestTablesOfAnAppGetTheDeclaredNames(t *testing.T) {
 			assert.Contains(t, imported.err, "other fields keep their spelling")
 			assert.Equal(t, `{"id":7,"price":40,"buyer":"ann","Note":"aisle"}`+"\n", run("", "get "+name+" 7").out)
 			resumed := run(file, "import "+name+" - --resume -o json")
-			assert.JSONEq(t, `{"records":1,"replaced":0,"refused":0}`, resumed.out)
+			assert.JSONEq(t, `{"records":1,"replaced":0,"refused":0,"unchanged":1}`, resumed.out)
 
 			assert.Zero(t, run(`{"ID":8,"Price":40,"Buyer":"bob"}`, "insert "+name+" -").code)
 			assert.Equal(t, `{"id":8,"price":40,"buyer":"bob"}`+"\n", run("", "get "+name+" 8").out)

@@ -33,7 +33,7 @@ func GrantCommand(env *cli.Env) *cobra.Command {
 		Long: `Give a user permissions. PERMISSIONS is one of these, or several with commas between them:
 
   read     get, scan, query, watch, export and back up
-  write    put, delete and import; conditions and additions need read too
+  write    put, delete and import --replace; conditions, additions and other imports need read too
   execute  call or run FUNCTION, even on records that the user may not read
   admin    read and write, and create, alter and drop the keyspace
   monitor  see the cluster's statistics and activity, but no data; or FUNCTION's statistics, and its log for readable records

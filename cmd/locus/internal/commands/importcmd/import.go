@@ -40,10 +40,9 @@ column is numeric only if all of its values are plain numbers.
   seq:N     the same in N digits or more
 A name with '/' or ':' in it, or a field called seq, is written in double quotes: --key '"km/h"/date:10'.
 
-A record replaces an earlier one with the same key, whether that is from this import or was there before. The number of
-replaced records is printed on standard error, and with -o json. --no-replace leaves such records out and exits with status
-1. Records are written in batches and not atomically: after a failure some of them exist, and importing again writes the
-rest.
+A record that differs from an earlier one with the same key, whether that is from this import or was there before, is
+reported and left out, and the exit status is 1. With --replace it overwrites the earlier one. Records are written in
+batches and not atomically: after a failure some of them exist, and importing again writes the rest.
 
 A directory stands for the Parquet files in it and below it. A directory name such as year=2020 becomes a field of their
 records.
@@ -61,11 +60,11 @@ A record of a dump that is too large is reported and left out, and the exit stat
 		Example: "  locus import flights.csv.gz -k flights --key origin/date:10/seq\n" +
 			"  locus import orders.jsonl.gz -k orders\n" +
 			"  locus import shop.sql -k orders --format pg_dump --table orders\n" +
-			"  locus import january.csv february.csv --key day/shop --no-replace\n" +
+			"  locus import january.csv february.csv --key day/shop --replace\n" +
 			"  zcat people.jsonl.gz | locus import - --key country/id",
 		Args: atLeastOneFile,
 	}
-	o.flags(c.Flags())
+	o.flags(c)
 	o.keyFlags(c.Flags())
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		load, err := newLoad(env, args, o)
@@ -181,11 +180,14 @@ func runLoad(ctx context.Context, env *cli.Env, ks *client.Keyspace, l *load) er
 		timeout = env.Timeout
 	}
 	w := ks.BulkWriter(writing, client.BulkOptions{OwnOnly: empty, Timeout: timeout, Events: &client.BulkEvents{
-		Replaced: l.counts.replaced, Refused: l.counts.refused(l.options.noReplace),
+		Replaced: l.counts.replaced, Refused: l.counts.refused(l.options.replace),
 	}})
 	err = copyRecords(ctx, env, l, w)
 	if last := w.Close(); !errors.Is(err, last) { // otherwise err contains it already
 		err = errors.Join(err, last)
+	}
+	if !l.options.replace && errors.As(err, new(*client.DeniedError)) {
+		err = fmt.Errorf("%w; only an import with --replace needs no permission to read", err)
 	}
 	took := time.Since(begun)
 	sum := l.counts.sum(l, w)
@@ -251,11 +253,11 @@ func copyRecords(ctx context.Context, env *cli.Env, l *load, w *client.BulkWrite
 	}
 }
 
-// put writes a record. If its key could also belong to a record with other key parts, it is written only if the key is
-// new, and counts.refused decides about the conflict.
+// put writes a record only if its key is new, and counts.refused decides about a conflict. With --replace, that is
+// needed only if the key could also belong to a record with other key parts.
 func (l *load) put(w *client.BulkWriter, r keyed) error {
 	var opts []client.WriteOption
-	if l.options.noReplace || r.ambiguous || l.template.Ambiguous(r.key) {
+	if !l.options.replace || r.ambiguous || l.template.Ambiguous(r.key) {
 		opts = onlyNew
 	}
 	if !r.expires.IsZero() {

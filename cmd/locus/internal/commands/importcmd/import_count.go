@@ -1,6 +1,8 @@
 package importcmd
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -24,7 +26,10 @@ type counts struct {
 	ownRefused, oldRefused   tally
 	// conflicting counts records that were left out because their key belongs to a record with other key parts.
 	conflicting tally
-	expired     int64 // records of an export that were left out because they had expired
+	// differing has the first few records of ownRefused and oldRefused that the nodes have refused.
+	differing []tally
+	unchanged int64 // records that were stored already
+	expired   int64 // records of an export that were left out because they had expired
 	// unfit counts the records of dumps that were left out because Locus can't store them.
 	unfit int64
 	lost  map[dump.Property]Lost
@@ -167,14 +172,21 @@ func (c *counts) replaced(r client.BulkReplaced) {
 // refused is client.BulkEvents.Refused: it returns whether to write the record all the same. It finds records whose
 // keys are equal although their parts differ, such as dir "/a/" with name "b" and dir "/a" with name "/b". It compares
 // with the record that is stored, so the import need not remember the records that it has written.
-func (c *counts) refused(noReplace bool) func(client.BulkRefused) bool {
+func (c *counts) refused(replace bool) func(client.BulkRefused) bool {
 	return func(r client.BulkRefused) bool {
 		conflicting := c.conflict(r)
-		if conflicting == "" && !noReplace {
+		if conflicting == "" && replace {
 			return true
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		if stored := r.Found.Current; bytes.Equal(stored.Value, r.Value) && stored.Expires.Time().Equal(r.Expires.Time()) {
+			c.unchanged++
+			return false
+		}
+		if conflicting == "" && len(c.differing) < listedUnfit {
+			c.differing = append(c.differing, tally{number: r.Number, key: output.Printable(r.Key)})
+		}
 		c.refusedBytes += int64(len(r.Key) + len(r.Value))
 		switch {
 		case conflicting != "":
@@ -192,7 +204,7 @@ func (c *counts) refused(noReplace bool) func(client.BulkRefused) bool {
 
 // ImportedJSON is the result of an import.
 type ImportedJSON struct {
-	Records int64   `json:"records"` // records that were written
+	Records int64   `json:"records"` // records that were written, or were stored already
 	Bytes   int64   `json:"bytes"`   // bytes of keys and values
 	Seconds float64 `json:"seconds"`
 	Rate    float64 `json:"records_per_second"`
@@ -203,7 +215,9 @@ type ImportedJSON struct {
 	FirstEarlier    string `json:"first_replaced_earlier,omitempty"`
 	// ReplacedUnknown counts records for which the nodes did not say whether they replaced another one.
 	ReplacedUnknown int64 `json:"replaced_unknown"`
-	// Refused counts records that were not written: because of --no-replace, because their key belongs to a record
+	// Unchanged counts those of Records that were stored already, with the same value and expiry.
+	Unchanged int64 `json:"unchanged,omitempty"`
+	// Refused counts records that were not written: because they need --replace, because their key belongs to a record
 	// with other key parts, or because they are records of a dump that can't be stored.
 	Refused int64 `json:"refused"`
 	// Expired counts records of an export that were left out because they had expired.
@@ -211,7 +225,8 @@ type ImportedJSON struct {
 	// Lost counts the records of a dump that were imported without a property, such as the lease of etcd.
 	Lost map[dump.Property]Lost `json:"lost,omitempty"`
 
-	several bool // files
+	several bool     // files
+	leftOut []string // names some of the refused records
 	reasons []string
 }
 
@@ -226,6 +241,11 @@ func (c *counts) sum(l *load, w *client.BulkWriter) *ImportedJSON {
 	out := &ImportedJSON{Records: int64(w.Written()), ReplacedUnknown: int64(w.Untold()), several: len(l.files) > 1}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	out.Records, out.Unchanged = out.Records+c.unchanged, c.unchanged
+	slices.SortFunc(c.differing, func(a, b tally) int { return cmp.Compare(a.number, b.number) })
+	for _, t := range c.differing {
+		out.leftOut = append(out.leftOut, fmt.Sprintf("%s, key %s, is left out", c.nameLocked(t.number), t.key))
+	}
 	out.Bytes = l.bytes - c.refusedBytes
 	out.Expired, out.Lost = c.expired, c.lost
 	out.ReplacedOwn, out.FirstOwn = c.ownReplaced.n, c.ownReplaced.key
@@ -236,8 +256,9 @@ func (c *counts) sum(l *load, w *client.BulkWriter) *ImportedJSON {
 			out.reasons = append(out.reasons, fmt.Sprintf(format, output.Quantity(t.n, "record"), c.nameLocked(t.number), t.key, t.detail))
 		}
 	}
-	refusal(&c.ownRefused, "--no-replace: %s left out whose key another of "+out.file()+" has, first %s, key %s%s")
-	refusal(&c.oldRefused, "--no-replace: %s left out whose key was there before, first %s, key %s%s")
+	const cure = ", first %s, key %s%s; use a --key that keeps them apart, or --replace to overwrite"
+	refusal(&c.ownRefused, "%s left out whose key a different record of "+out.file()+" has"+cure)
+	refusal(&c.oldRefused, "%s left out whose key a different record had before"+cure)
 	refusal(&c.conflicting, "%s left out whose key is that of another record with other fields, first %s: %[4]s")
 	if c.unfit > 0 {
 		reason := output.Quantity(c.unfit, "record") + " left out that can't be stored"
@@ -258,7 +279,10 @@ func (j *ImportedJSON) file() string {
 
 // notes returns a line for each kind of replacement that happened.
 func (j *ImportedJSON) notes() []string {
-	var notes []string
+	notes := slices.Clone(j.leftOut)
+	if j.Unchanged > 0 {
+		notes = append(notes, output.Quantity(j.Unchanged, "record")+" stored already, and not written again")
+	}
 	if j.Expired > 0 {
 		notes = append(notes, fmt.Sprintf("%s left out, because the time to live had expired", output.Quantity(j.Expired, "record")))
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/locuskv/locus/cmd/locus/internal/files/importer"
@@ -12,7 +13,7 @@ import (
 // importOptions holds the flags of "locus import".
 type importOptions struct {
 	key       string
-	noReplace bool
+	replace   bool
 	format    string
 	delimiter string
 	quotes    string
@@ -38,8 +39,17 @@ func (o *importOptions) keyFlags(f *pflag.FlagSet) {
 	f.BoolVar(&o.metadata, "metadata", false, "import the flags, revisions and leases of etcd or Consul as JSON instead of the values; use another keyspace")
 }
 
-func (o *importOptions) flags(f *pflag.FlagSet) {
-	f.BoolVar(&o.noReplace, "no-replace", false, "write new keys only; status 1 if others were left out")
+// acceptDefault adds a hidden flag that asks for what the command does without --replace.
+func acceptDefault(c *cobra.Command, name string) {
+	c.Flags().Bool(name, false, "the default")
+	c.Flags().Lookup(name).Hidden = true
+	c.MarkFlagsMutuallyExclusive(name, "replace")
+}
+
+func (o *importOptions) flags(c *cobra.Command) {
+	f := c.Flags()
+	f.BoolVar(&o.replace, "replace", false, "overwrite records with the same key, from the input or stored before")
+	acceptDefault(c, "no-replace")
 	f.StringVar(&o.format, "format", "", "csv, json, parquet or lines; default: detected; for the dump of a database etcd, consul, mongoexport, mongodump or pg_dump")
 	f.StringVar(&o.delimiter, "delimiter", "", `field separator, for example ';' or tab, or aligned for columns aligned with spaces; default: detected`)
 	f.StringVar(&o.quotes, "quotes", "", "whether quotes surround fields: yes, or no if they are text; default: detected")

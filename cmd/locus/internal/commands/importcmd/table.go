@@ -23,19 +23,19 @@ import (
 // TableCommand returns "locus table import".
 func TableCommand(env *cli.Env) *cobra.Command {
 	var o importOptions
-	var resume bool
 	c := &cobra.Command{
 		Use: "import TABLE FILE...", Short: "Load files of records into a table",
 		Long: `Load files in the formats of "locus import"; "-" reads standard input. The table derives the keys and index entries.
 Their fields are converted to the table's types where that loses nothing; a time without a zone counts as UTC.
-A record replaces one with the same primary key. A record that the table refuses is reported and left out, and the exit
-status is 1. Records are written in many transactions: after a failure, repeat the command with --resume to write the rest.
+A record that the table refuses is reported and left out, and the exit status is 1. So is one that differs from the
+stored record with its primary key, unless --replace is given. An equal record keeps its expiry.
+Records are written in many transactions: after a failure, repeat the command to write the rest.
 In an app's table, a name that differs only in case from that of a key, indexed or required field is stored as declared.`,
 		Example: "  locus table import box:seats seats.csv\n  locus table scan orders | locus table import archive -",
 		Args:    cobra.MinimumNArgs(2),
 	}
-	o.flags(c.Flags())
-	c.Flags().BoolVar(&resume, "resume", false, "leave stored records alone, and count those that differ from the input")
+	o.flags(c)
+	acceptDefault(c, "resume")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		t, err := tables.Open(args[0])
 		if err != nil {
@@ -46,7 +46,7 @@ In an app's table, a name that differs only in case from that of a key, indexed 
 			return nil, err
 		}
 		l.keyless, l.dump.Keys = true, dump.NoKeys
-		return func(ctx context.Context, db *client.DB) error { return loadTable(ctx, env, db, t, l, resume) }, nil
+		return func(ctx context.Context, db *client.DB) error { return loadTable(ctx, env, db, t, l) }, nil
 	})
 	return c
 }
@@ -57,11 +57,12 @@ type tableImported struct {
 	Replaced int64 `json:"replaced"` // of Records: those whose key existed, perhaps from the same import
 	Refused  int64 `json:"refused"`
 	Expired  int64 `json:"expired,omitempty"`
-	// Differing counts the records that --resume has not written, because the table has others with their keys.
+	// Unchanged counts those of Records that were stored already, and Differing those of Refused that need --replace.
+	Unchanged int64 `json:"unchanged,omitempty"`
 	Differing int64 `json:"differing,omitempty"`
 }
 
-func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, l *load, resume bool) error {
+func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, l *load) error {
 	if env.Getenv("GOGC") == "" { // the loader bounds the live heap, but makes much garbage
 		defer debug.SetGCPercent(debug.SetGCPercent(300))
 	}
@@ -73,20 +74,17 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 
 	var sum tableImported
 	var firstReplaced int64
-	begun, write := time.Now(), (*tables.Table).Put
-	if l.options.noReplace {
-		write = (*tables.Table).Insert
-	}
-	w, err := tableclient.NewLoader(ctx, db, t, write, func(r tableclient.Record, refusal error) {
-		if r.Differs && l.options.noReplace {
-			refusal = errors.New("the table has another record with its primary key")
-		}
-		if r.Differs && refusal == nil {
+	begun := time.Now()
+	w, err := tableclient.NewLoader(ctx, db, t, func(r tableclient.Record, refusal error) {
+		if errors.Is(refusal, tableclient.ErrDiffers) {
 			sum.Differing++
-		} else if refusal == nil {
+		}
+		if refusal == nil {
 			sum.Records++
-			if r.Replaced {
+			if r.Exists && l.options.replace {
 				sum.Replaced, firstReplaced = sum.Replaced+1, min(cmp.Or(firstReplaced, r.Number), r.Number)
+			} else if r.Exists {
+				sum.Unchanged++
 			}
 		} else {
 			sum.Refused++
@@ -103,16 +101,16 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if err != nil {
 		return err
 	}
-	w.Resume = resume
+	w.Replace = l.options.replace
 	declareColumns(&l.reading, w.Spec())
 	if err := errors.Join(copyToTable(ctx, env, l, w), w.Close()); err != nil {
 		if l.records > 0 { // a note is also printed after a signal
-			l.progress.Note("the import is incomplete, and records are not written in the order of the input: repeat all of it with --resume")
+			l.progress.Note("the import is incomplete, and records are not written in the order of the input: repeat all of it")
 		}
 		return fmt.Errorf("after %s: %w", output.Quantity(sum.Records, "record"), err)
 	}
 	sum.Refused, sum.Expired = sum.Refused+l.counts.unfit, l.counts.expired
-	dropped := ImportedJSON{Expired: sum.Expired, Lost: l.counts.lost}
+	dropped := ImportedJSON{Expired: sum.Expired, Unchanged: sum.Unchanged, Lost: l.counts.lost}
 	for _, line := range slices.Concat(l.columns.Mixed(), dropped.notes(), spellingNotes(w)) {
 		l.progress.Note(line)
 	}
@@ -120,10 +118,6 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		for _, f := range w.Unset() {
 			l.progress.Note(fmt.Sprintf("warning: no imported record has a value for the indexed field %q", f.Name))
 		}
-	}
-	if sum.Differing > 0 {
-		l.progress.Note(output.Quantity(sum.Differing, "record") +
-			" not written, because the stored record with the same key differs; without --resume, it is replaced")
 	}
 	if sum.Replaced > 0 {
 		l.progress.Note(fmt.Sprintf("%s replaced others with the same key, first %s", output.Quantity(sum.Replaced, "record"), l.counts.name(uint64(firstReplaced))))
@@ -135,7 +129,11 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		_, err = fmt.Fprintf(env.Out, "imported %s into %s in %s: %s\n", output.Quantity(sum.Records, "record"), t.Name(), output.Duration(took), output.Rate(sum.Records, took))
 	}
 	if sum.Refused > 0 {
-		return fmt.Errorf("%s left out; up to %d are listed", output.Quantity(sum.Refused, "record"), listedUnfit)
+		err = fmt.Errorf("%s left out; up to %d are listed", output.Quantity(sum.Refused, "record"), listedUnfit)
+	}
+	if sum.Differing > 0 {
+		err = fmt.Errorf("%w; --replace overwrites the %s that the table has with other values", err,
+			output.Quantity(sum.Differing, "record"))
 	}
 	return err
 }
