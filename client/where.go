@@ -9,8 +9,10 @@ type WhereOption struct{ expression string }
 // the expression is null, or meets a value of the wrong type, is not selected. An invalid or empty expression is an
 // *InvalidArgumentError. So is a second Where, and one with ByGroup. Params.Bind puts values into an expression.
 //
-// A job changes only the selected records, and evaluates each when it reaches it. A watch sees only the selected
-// records: if a put makes a record stop matching, the watch delivers a Delete.
+// A job changes only the selected records, and evaluates each when it reaches it. It is refused if it would select
+// records by a field that none of them has, unless that is written as value.NAME, or by comparing a date with strings
+// of another form. A watch sees only the selected records: if a put makes a record stop matching, the watch delivers a
+// Delete.
 func Where(expression string) WhereOption { return WhereOption{expression} }
 
 func (w WhereOption) applyJob(o *jobOptions)     { o.where = append(o.where, w.expression) }

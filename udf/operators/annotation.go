@@ -18,7 +18,7 @@ const typesBegin, typesEnd = " /* types ", " */"
 // WithTypes returns a condition that NewFilter and NewWindowing compile with these types. They replace any types
 // that the condition already carries.
 func WithTypes(where string, types map[string]string) string {
-	where, _ = cutTypes(where)
+	where, _ = CutTypes(where)
 	if len(types) == 0 {
 		return where
 	}
@@ -27,8 +27,8 @@ func WithTypes(where string, types map[string]string) string {
 	return cmp.Or(where, "true") + typesBegin + strings.ReplaceAll(string(encoded), "*", `\u002a`) + typesEnd
 }
 
-// cutTypes reverses WithTypes. It never makes a condition empty, which would select all records.
-func cutTypes(where string) (_ string, types map[string]string) {
+// CutTypes reverses WithTypes. It never makes a condition empty, which would select all records.
+func CutTypes(where string) (_ string, types map[string]string) {
 	text, closed := strings.CutSuffix(where, typesEnd)
 	i := strings.LastIndex(text, typesBegin)
 	if closed && i > 0 && json.Unmarshal([]byte(text[i+len(typesBegin):]), &types) == nil {

@@ -24,7 +24,7 @@ type Filter struct {
 // one, which in a query selects all records, and one with a comparison that reads nothing of the record and may have the name
 // of a field in quotes, for which a query only has a note.
 func NewFilter(where string) (*Filter, error) {
-	where, types := cutTypes(where)
+	where, types := CutTypes(where)
 	s := typedSchema(types)
 	s.refuses = true
 	p, err := s.filter(where)

@@ -36,7 +36,7 @@ func FuzzH8ParameterIsOneLiteral(f *testing.F) {
 		require.NoError(t, err)
 		var left []string
 		for _, source := range split([]string{list}) {
-			source, _ = cutTypes(source)
+			source, _ = CutTypes(source)
 			source, _ = cutAlias(source)
 			source, _ = cutDirection(source)
 			c, err := compileNamed(source, typedSchema(nil))

@@ -41,7 +41,7 @@ const (
 // NewWindowing compiles the parts of a query, and the expression of a record's time, which may be empty. An invalid one is an
 // *api.InvalidArgumentError.
 func NewWindowing(where string, groupBy, aggregates []string, timeField string) (*Windowing, error) {
-	where, types := cutTypes(where)
+	where, types := CutTypes(where)
 	w, s := &Windowing{Aggregates: aggregates}, typedSchema(types)
 	if types != nil {
 		w.Aggregates = append([]string{WithTypes("", types)}, aggregates...)
@@ -186,7 +186,7 @@ func NewWindowTotals() WindowTotals {
 func (t WindowTotals) merged(aggregates []string, accumulators ...[]byte) (*accumulator, error) {
 	q := Query{Aggregates: aggregates, ExactDecimals: true}
 	if len(aggregates) > 0 {
-		if _, q.Types = cutTypes(aggregates[0]); q.Types != nil {
+		if _, q.Types = CutTypes(aggregates[0]); q.Types != nil {
 			q.Aggregates = aggregates[1:]
 		}
 	}

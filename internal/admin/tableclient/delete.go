@@ -5,13 +5,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/nullparam"
+	"github.com/locuskv/locus/internal/protocol/wherecheck"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
@@ -56,16 +58,16 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	}
 
 	// Run the query once, and refuse the condition if it cannot be evaluated for some record.
-	const refused = "nothing was deleted, because the condition may be wrong: "
 	span = d.keyspace().Prefix(d.Prefix)
 	inTable := Scope{Where: d.Table.Condition()}
+	condition := wherecheck.Condition{Where: where, Types: map[string]string{}, Exists: Exists(ctx, d.DB, span, inTable)}
 	where = inTable.And(where)
 	all, err := d.DB.Query(ctx, span, client.Query{Where: where})
 	if err != nil {
 		return span, "", err
 	}
 	if len(all.Skipped) > 0 {
-		return span, "", d.Table.Errorf(tables.ErrInvalid, refused+"%s", all.Skipped[0].Reason)
+		return span, "", d.Table.Errorf(tables.ErrInvalid, wherecheck.Refused+"%s", all.Skipped[0].Reason)
 	}
 
 	// The hints of that query about fields depend on the index that it has used, and on other tables in the keyspace.
@@ -79,32 +81,33 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	if err != nil {
 		return span, where, err
 	}
-	if notes := slices.Concat(all.Notes, sample.Notes); len(notes) > 0 {
-		return span, where, d.Table.Errorf(tables.ErrInvalid, refused+"%s", notes[0])
-	}
 
-	// Such a field is probably misspelled if no other record of the table has it either.
-	for _, missing := range sample.Missing {
-		field := missing.Field
-		declared := slices.ContainsFunc(spec.Fields(), func(f tables.Field) bool { return f.Name == field })
-		declared = declared || spec.Schema.Column(field) != nil
-		if declared || regexp.MustCompile(`\bvalue\.`+regexp.QuoteMeta(field)+`($|[^\w\pL])`).MatchString(d.Where) {
-			continue // a field that is declared, or written as value.NAME, may be absent
-		}
-		if !strings.ContainsAny(field, ".[") { // only a nested field is reported as an expression
-			field = fmt.Sprintf("value[%q]", field)
-		}
-
-		found, err := d.find(ctx, span, inTable.And(field+" != null"), 1)
-		if err != nil {
-			return span, "", err
-		}
-		if found == nil {
-			const unknown = refused + "no record has a field %s; if it is optional, write value.%[1]s"
-			return span, "", d.Table.Errorf(tables.ErrInvalid, unknown, missing.Field)
-		}
+	for _, f := range spec.TypedFields() {
+		condition.Types[f.Name] = f.Type
 	}
-	return span, where, nil
+	for _, c := range spec.Schema {
+		condition.Types[c.Name] = c.Type
+	}
+	refusal, err := condition.Check(MissingOf(sample), slices.Concat(all.Notes, sample.Notes))
+	if refusal != "" {
+		err = d.Table.Errorf(tables.ErrInvalid, "%s", refusal)
+	}
+	return span, where, err
+}
+
+// Exists returns a wherecheck.Condition.Exists for the records of a span that a scope selects.
+func Exists(ctx context.Context, db *client.DB, span client.Span, s Scope) func(where string) (bool, error) {
+	return func(where string) (bool, error) {
+		for _, err := range db.Select(ctx, span, client.Query{Where: s.And(where), Select: []string{"key"}}) {
+			return err == nil, err
+		}
+		return false, nil
+	}
+}
+
+// MissingOf returns the fields that a query has not found, for wherecheck.Condition.Check.
+func MissingOf(r *client.QueryResult) []api.QueryMissing {
+	return lists.Map(r.Missing, func(m client.MissingField) api.QueryMissing { return api.QueryMissing(m) })
 }
 
 // Run calls Check, and deletes the records in many transactions. After each, it calls deleted with the number of

@@ -85,7 +85,6 @@ func (env *Env) preview(ctx context.Context, db *client.DB, r Removal, dry bool)
 	if err != nil {
 		return err
 	}
-	env.warnMissing(count)
 	records := output.Quantity(count.Matched, "record")
 	text := fmt.Sprintf("would %s %s in keyspace %q\n", r.Action, records, r.Keyspace)
 	if r.Action == "drop" {

@@ -26,30 +26,6 @@ func (env *Env) ExplainQuery(ctx context.Context, db *client.DB, q client.Query,
 	return ctx.Err()
 }
 
-// fieldCheckTime bounds the query of CheckFields.
-const fieldCheckTime = 5 * time.Second
-
-// CheckFields warns about the fields of a job's condition that no record has. Such a condition may be intended, and a user
-// may be allowed to start a job but not to query, so it never fails.
-func (env *Env) CheckFields(ctx context.Context, db *client.DB, span client.Span, where string) {
-	if where == "" {
-		return
-	}
-	ctx, cancel := env.WithHintTimeout(ctx, fieldCheckTime)
-	defer cancel()
-	if r, err := db.Query(ctx, span, client.Query{Where: where}); err == nil {
-		env.warnMissing(r)
-	} else if ctx.Err() != nil {
-		fmt.Fprintln(env.Err, `warning: there was no time to check the condition for misspelled fields; "locus query" reports them`)
-	}
-}
-
-func (env *Env) warnMissing(r *client.QueryResult) {
-	for _, note := range missingNotes(r.Missing) {
-		fmt.Fprintln(env.Err, "warning:", note)
-	}
-}
-
 // ProblemNotes returns what may be wrong with a query. r may be nil.
 func ProblemNotes(r *client.QueryResult) []string {
 	if r == nil {

@@ -96,19 +96,6 @@ func TestTimesInQueries(t *testing.T) {
 	})
 }
 
-func TestJobsWarnOfMisspelledFields(t *testing.T) {
-	inFakeTime(t, func(t *testing.T) {
-		env := node(t)
-		locus(t, env, "put", "a", `{"user":"ann"}`).is(t, "")
-		for _, command := range []string{"delete", "delete --dry-run", "expire --ttl 1h", "fn apply counter 1"} {
-			got := locus(t, env, strings.Fields(command+" --where usr!=null")...)
-			require.Zero(t, got.code, got.err)
-			require.Contains(t, got.err, "warning: no record has a field usr; did you mean user?", command)
-			require.NotContains(t, locus(t, env, strings.Fields(command+" --where user==null")...).err, "warning")
-		}
-	})
-}
-
 func TestQueriesWarnOfRoundedNumbers(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)

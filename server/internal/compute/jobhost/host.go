@@ -135,6 +135,7 @@ type Config struct {
 	Planner   *queryplan.Planner
 	Pipelines *Pipelines
 	Runner    *rangerun.Runner
+	Gateway   *gateway.Gateway
 	Ranges    gateway.Cluster
 	Holds     HoldService
 	PartBytes int // bytes of records in one part of a pipeline; 0: the default

@@ -109,6 +109,9 @@ func (h *Host) newJob(ctx context.Context, by share.Claimant, req *locuspb.Creat
 	if def := api.JobPipeline(req.Work); def != nil && err == nil {
 		created, err = h.Pipelines.fresh(ctx, def, created)
 	}
+	if err == nil && req.Restored == nil {
+		err = h.checkCondition(ctx, req.Work, created)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -19,8 +19,10 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
+	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/protocol/nullparam"
+	"github.com/locuskv/locus/internal/protocol/wherecheck"
 )
 
 // Flags are the flags of commands that begin a job.
@@ -119,14 +121,30 @@ func (f *Flags) options() []client.JobOption {
 	return opts
 }
 
-// removal describes the records that a job with these flags would remove.
-func (f *Flags) removal(env *cli.Env, db *client.DB, action string, part *cli.SpanFlags) (cli.Removal, error) {
+// removal describes the records that a job with these flags would remove, and refuses a condition as the job would.
+func (f *Flags) removal(
+	ctx context.Context, env *cli.Env, db *client.DB, action string, part *cli.SpanFlags,
+) (cli.Removal, error) {
 	span, err := part.Span(env)
 	where := strings.TrimSpace(f.Where.expression)
-	if f.Where.Given && where == "" { // a query would select all records, but the job is rejected
-		err = errors.New("--where is empty")
+	r := cli.Removal{Action: action, Keyspace: env.Keyspace, Span: span(db.Keyspace(env.Keyspace)), Where: where}
+	if err != nil || !f.Where.Given {
+		return r, err
 	}
-	return cli.Removal{Action: action, Keyspace: env.Keyspace, Span: span(db.Keyspace(env.Keyspace)), Where: where}, err
+	if where == "" { // a query would select all records, but the job is rejected
+		return r, errors.New("--where is empty")
+	}
+
+	all, err := db.Query(ctx, r.Span, client.Query{Where: where})
+	if err != nil {
+		return r, err
+	}
+	condition := wherecheck.Condition{Where: where, Exists: tableclient.Exists(ctx, db, r.Span, tableclient.Scope{})}
+	refusal, err := condition.Check(tableclient.MissingOf(all), nil)
+	if refusal != "" {
+		err = &client.InvalidArgumentError{Reason: refusal}
+	}
+	return r, err
 }
 
 // FunctionApply returns "locus fn apply".
@@ -160,9 +178,6 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 			j.Where.Given = j.Where.expression != ""
 		}
 		return func(ctx context.Context, db *client.DB) error {
-			if j.Where.expression != part.Where("") { // that of a table has no fields
-				env.CheckFields(ctx, db, span(db.Keyspace(env.Keyspace)), j.Where.expression)
-			}
 			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				where := span(db.Keyspace(env.Keyspace))
 				opts = append(opts, client.MaxErrors(maxErrors))
@@ -190,14 +205,14 @@ func ExpireCommand(env *cli.Env) *cobra.Command {
 		Long: "Make all existing records of --keyspace, or a part of it, expire after --ttl, replacing their current expiry time.\n" +
 			"Records that are written later are not affected. The job continues if the command is interrupted.\n\n" +
 			"Each record is rewritten. If triggers or window jobs would process it again, --force is required.",
-		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h\n  locus expire -k sessions --where 'user == null' --ttl 1h", Args: cli.ExactArgs(0),
+		Example: "  locus expire -k sessions --prefix eu/ --ttl 24h\n  locus expire -k sessions --where 'value.user == null' --ttl 1h", Args: cli.ExactArgs(0),
 	}
 	part.Register(c)
 	j.Register(c)
 	c.Flags().DurationVar(&ttl, "ttl", 0, "time to live from now on: 30 (seconds), 5m, 7d")
 	c.Flags().BoolVar(&force, "force", false, "proceed even if triggers run for the records again, and window jobs count them again")
 	describe := func(ctx context.Context, db *client.DB, _ []string) (cli.Removal, error) {
-		r, err := j.removal(env, db, "expire", &part)
+		r, err := j.removal(ctx, env, db, "expire", &part)
 		if err == nil && !force {
 			err = refuseHandlingAgain(ctx, env, db, &part)
 		}
@@ -214,7 +229,6 @@ func ExpireCommand(env *cli.Env) *cobra.Command {
 					return err
 				}
 			}
-			env.CheckFields(ctx, db, span(db.Keyspace(env.Keyspace)), j.Where.expression)
 			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.ExpireSpan(ctx, span(db.Keyspace(env.Keyspace)), ttl, opts...)
 			})
@@ -225,13 +239,12 @@ func ExpireCommand(env *cli.Env) *cobra.Command {
 
 // DeleteSpan is "locus delete" with --prefix or --where instead of keys.
 func DeleteSpan(env *cli.Env, c *cobra.Command, part *cli.SpanFlags, j *Flags) cli.RunE {
-	describe := func(_ context.Context, db *client.DB, _ []string) (cli.Removal, error) {
-		return j.removal(env, db, "delete", part)
+	describe := func(ctx context.Context, db *client.DB, _ []string) (cli.Removal, error) {
+		return j.removal(ctx, env, db, "delete", part)
 	}
 	return env.Guard(c, describe, env.WithChosenDeadline, func([]string) (cli.Action, error) {
 		span, err := part.SpanToChange(env)
 		return func(ctx context.Context, db *client.DB) error {
-			env.CheckFields(ctx, db, span(db.Keyspace(env.Keyspace)), j.Where.expression)
 			return WatchJob(ctx, env, db, j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.DeleteSpan(ctx, span(db.Keyspace(env.Keyspace)), opts...)
 			})
