@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/tuple"
 )
 
 // nameFlag is a string that must not be empty. That is usually an unset variable, and would select more than was meant.
@@ -91,11 +92,19 @@ func (f *SpanFlags) RunSpan(env *Env) (_ func(*client.Keyspace) client.Span, tab
 	return func(ks *client.Keyspace) client.Span { return ks.Prefix(prefix) }, table, err
 }
 
-// NoteSharedKeyspace warns if Env.Keyspace holds partitioned tables, for a command that has not selected one of them.
-func (env *Env) NoteSharedKeyspace(ctx context.Context, db *client.DB) {
-	if info, err := db.Keyspace(env.Keyspace).Info(ctx); err == nil && info.Protected && info.Group.Elements > 0 {
-		fmt.Fprintf(env.Err, "note: %s also holds the index entries and definitions of its tables; use --table %[1]s:NAME for the records of one\n", info.Name)
+// RefuseSharedKeyspace returns an error if Env.Keyspace holds partitioned tables, and the span reaches beyond one table
+// of one partition. It is for a command that has not selected a table by a condition.
+func (f *SpanFlags) RefuseSharedKeyspace(ctx context.Context, env *Env, db *client.DB) error {
+	_, bounds, _ := f.Parse(env) // the command has reported the error
+	if _, _, oneTable := tuple.Cut(bounds.Prefix(), 2); oneTable {
+		return nil
 	}
+	info, err := db.Keyspace(env.Keyspace).Info(ctx)
+	if err == nil && info.Protected && info.Group.Elements > 0 {
+		return fmt.Errorf("%s also holds the index entries and definitions of its tables; "+
+			"use --table %[1]s:NAME for the records of one", info.Name)
+	}
+	return nil
 }
 
 // Table returns the value of --table.

@@ -72,6 +72,7 @@ func TestTableFlags(t *testing.T) {
 		require.Equal(t, []int{2, 2}, []int{strings.Count(a.out, "\n"), strings.Count(a.out, "seats")}, a.out)
 		require.NotContains(t, a.err, "warning")
 		locus(t, s.root, "fn", "run", "find", `""`, "--stream", "-k", "box").fails(t, "also holds the index entries")
+		locus(t, s.root, "query", "-k", "box").fails(t, "also holds the index entries")
 		a = succeeds(t, s.root, `fn run find "" --stream --table box:seats`)
 		require.Empty(t, a.err)
 		require.Equal(t, strings.Count(succeeds(t, s.root, "scan --table box:seats").out, "\n"), strings.Count(a.out, "\n"))

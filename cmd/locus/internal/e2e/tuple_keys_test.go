@@ -21,7 +21,8 @@ func TestTupleKeys(t *testing.T) {
 		both := "(7)\tpacked\n\\x287)\ttext\n"
 		run("scan", "--tuple").is(t, both)
 		locusWith(t, "(7)\n\\x287)\n", env, "get", "-", "--tuple").is(t, both)
-		require.Contains(t, locusWith(t, "(8)\tv\n", env, "put", "-").err, "the key (8) is stored as text")
+		locusWith(t, "(8)\tv\n", env, "put", "-").fails(t, "the key (8) looks like a tuple")
+		locusWith(t, "(8)\tv\n", env, "put", "-", "--raw").is(t, "")
 
 		require.Zero(t, run("keyspace", "create", "box", "--group-elements", "1", "--split-at", `("m")`).code)
 		locusWith(t, "put -k box '(\"acme\", 1)' a\nput -k box '(\"acme2\", 1)' b\nput '(9)' c\n", env, "txn").is(t, "")

@@ -126,7 +126,7 @@ func PutCommand(env *cli.Env) *cobra.Command {
 		if conditional {
 			err = cmp.Or(err, errors.New("\"put -\" takes no conditions: they apply to a single key"))
 		}
-		parse := env.Keys().ParseRecord
+		parse := parseText(env)
 		if f.raw {
 			parse = env.Keys().ParseRaw
 		}

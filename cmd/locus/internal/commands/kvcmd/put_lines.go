@@ -45,7 +45,7 @@ func putRecords(ctx context.Context, env *cli.Env, ks *client.Keyspace, parse pa
 func recordLines(ctx context.Context, env *cli.Env, parse parseRecord, put func(key, value []byte) error) error {
 	in := bufio.NewScanner(env.Input(ctx))
 	in.Buffer(make([]byte, 0, 64<<10), MaxRecordLine)
-	n, warned := 1, false
+	n := 1
 	for ; in.Scan(); n++ {
 		line := in.Text() // without its "\n" or "\r\n"
 		if line == "" {
@@ -55,10 +55,6 @@ func recordLines(ctx context.Context, env *cli.Env, parse parseRecord, put func(
 		if err != nil {
 			return cli.BadInput(fmt.Errorf("line %d of standard input: %w", n, err))
 		}
-		if !warned && !env.Tuple && isTupleText(key) { // probably from the scan of a table
-			fmt.Fprintf(env.Err, "warning: line %d: the key %s is stored as text; --tuple stores it as a tuple\n", n, output.Printable(key))
-			warned = true
-		}
 		if err := put(key, value); err != nil {
 			return err
 		}
@@ -67,6 +63,18 @@ func recordLines(ctx context.Context, env *cli.Env, parse parseRecord, put func(
 		return cli.BadInput(fmt.Errorf("line %d of standard input is longer than any record", n))
 	}
 	return in.Err()
+}
+
+// parseText parses a line in the format of scan. It refuses a key that is probably from the scan of a table, and would
+// become text.
+func parseText(env *cli.Env) parseRecord {
+	return func(line string) (key, value []byte, err error) {
+		key, value, err = env.Keys().ParseRecord(line)
+		if err == nil && !env.Tuple && isTupleText(key) {
+			err = fmt.Errorf("the key %s looks like a tuple; --tuple stores it as one, and --raw as text", output.Printable(key))
+		}
+		return key, value, err
+	}
 }
 
 func isTupleText(key []byte) bool {

@@ -97,7 +97,9 @@ records' size. Joins and queries with more than 64 fields are slower, because th
 		f.q.Where = f.part.Where(f.q.Where)
 		return func(ctx context.Context, db *client.DB) error {
 			if !strings.Contains(f.q.Where, "in_table") {
-				env.NoteSharedKeyspace(ctx, db)
+				if err := f.part.RefuseSharedKeyspace(ctx, env, db); err != nil {
+					return err
+				}
 			}
 			return query(ctx, env, db, &f, span(db.Keyspace(env.Keyspace)))
 		}, cmp.Or(f.complete(c), err)
