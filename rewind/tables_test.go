@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/rewind"
 	"github.com/locuskv/locus/table"
@@ -39,7 +40,7 @@ type users struct {
 
 func (w world) users(name string, indexes ...table.Index) users {
 	t := table.MustDefine[user](name, []string{"org", "id"}, indexes...)
-	require.NoError(w, tabledb.Create(w.ctx, w.DB, t))
+	require.NoError(w, tableclient.Create(w.ctx, w.DB, tables.Of(t), tables.Of(t).Declared())) // unprotected, unless partitioned
 	return users{w, t}
 }
 

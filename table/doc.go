@@ -12,7 +12,7 @@
 // checked at each write: to swap two unique values, first move one of them aside.
 //
 // Records are encoded by package encoding/json. In a field of type any, an integer that a float64 cannot hold is read
-// as a json.Number. JSON replaces the bytes of a string that are not UTF-8, and the first such write logs a warning.
+// as a json.Number. A string that is not UTF-8 is refused with ErrInvalid, so keep such bytes in a []byte.
 //
 // Start with Define. The guide is docs/guide/tables.md.
 package table

@@ -110,13 +110,16 @@ func ExampleTable_AddIndex() {
 	// 1 30
 }
 
-// A put that bypasses the table leaves its index incomplete.
+// An unprotected table accepts a put that bypasses it, which leaves its index incomplete.
 func ExampleTable_Repair() {
 	cluster := must(locustest.Start(ctx))
 	defer cluster.Close()
 	db := cluster.DB
 	refunds := table.MustDefine[Order]("refunds", []string{"id"}, table.Index{Name: "by-total", Fields: []string{"total"}})
-	check(tabledb.Create(ctx, db, refunds))
+	for _, name := range refunds.Keyspaces() {
+		check(db.CreateKeyspace(ctx, name, client.KeyspaceOptions{}))
+	}
+	check(tabledb.Runner(db).Transact(ctx, refunds.Create))
 	must(db.Keyspace("refunds").Put(ctx, tuple.MustPack(7), []byte(`{"id":7,"total":12}`)))
 
 	check(refunds.Repair(ctx, tabledb.Runner(db), func(p table.Problem) { fmt.Println("repaired:", p) }))

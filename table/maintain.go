@@ -28,7 +28,8 @@ const (
 
 // Create stores the definition of a new table, whose keyspaces must exist. Its indexes are ready at once, unless there
 // are records already: then each needs AddIndex. If the table exists, Create only checks that it has the declared key,
-// and that no index differs from its declaration; it adds no index. Most programs call tabledb.Create instead.
+// and that no index differs from its declaration; it adds no index. Most programs call tabledb.Create instead,
+// because a transaction cannot protect the keyspaces.
 func (t *Table[T]) Create(tx txn.Tx) error { return tables.Of(t).Create(tx, tables.Of(t).Declared()) }
 
 // Indexes returns the state of each stored index by name, whether or not this program declares it.

@@ -20,8 +20,8 @@ type Query struct {
 	// Equal has the values of the first fields.
 	Equal []any
 	// From (inclusive) or After (exclusive) is the lower bound of the field that follows those in Equal, and Through
-	// (inclusive) or Before (exclusive) is its upper bound. Nil, or a nil pointer, means no bound. With a bound, records
-	// in which the field is nil or null are left out. A missing field that is not a pointer counts as zero.
+	// (inclusive) or Before (exclusive) is its upper bound. Nil means no bound, but a nil pointer is invalid. With a
+	// bound, records in which the field is nil or null are left out. A missing field that is not a pointer counts as zero.
 	From, After, Through, Before any
 	// Reverse begins with the highest values.
 	Reverse bool

@@ -13,13 +13,15 @@ import (
 )
 
 // Create creates a table and its keyspaces, and is safe to repeat. If the table exists, it only checks that the
-// declaration agrees with it; use Table.AddIndex to add an index. A partitioned table is protected, and any other only
-// after Protect.
+// declaration agrees with it; use Table.AddIndex to add an index. A new table is protected: the nodes refuse writes
+// that bypass its indexes.
 //
 // For other keyspace options than the defaults, create the keyspaces first. They must be partitioned by range, and the
 // first keyspace of a partitioned table needs the group rule client.GroupRule{Elements: 1}.
 func Create[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error {
-	return tableclient.Create(ctx, db, tables.Of(t), tables.Of(t).Declared())
+	spec := tables.Of(t).Declared()
+	spec.Protected = true
+	return tableclient.Create(ctx, db, tables.Of(t), spec)
 }
 
 // Get is Table.Get outside a transaction. It is linearizable, and usually finds a record in one round trip.
@@ -62,9 +64,8 @@ func Insert[T any](ctx context.Context, db *client.DB, t *table.Table[T], record
 	return tableclient.Insert(ctx, db, tables.Of(t), rows)
 }
 
-// Protect makes the nodes refuse all writes that would bypass the table's indexes, including those of programs that were
-// built with a release without Protect. It then checks the table, and fails if that needs Table.Repair. It is safe to
-// repeat, and needs cluster version 14.
+// Protect makes the nodes refuse all writes that would bypass the indexes of an unprotected table. It then checks the
+// table, and fails if that needs Table.Repair. It is safe to repeat, and needs cluster version 14.
 func Protect[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error {
 	return tableclient.Protect(ctx, db, tables.Of(t))
 }

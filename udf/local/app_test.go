@@ -94,7 +94,7 @@ func TestAppInGo(t *testing.T) {
 		scan {} -> [250,250]
 		scan {"Offset":10,"Limit":150} -> [150,160]
 		countBefore 5 -> 4
-		countBefore null -> error: a bound of the query is a nil pointer
+		countBefore null -> error: a bound of the query is null or a nil pointer
 		scan {"Limit":-1} -> error: the limit is negative
 		scan {"Index":"missing"} -> error: missing
 		.reset

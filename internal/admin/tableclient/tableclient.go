@@ -197,8 +197,8 @@ func checkEmpty(ctx context.Context, db *client.DB, t *tables.Table, found [2]*c
 			case t.Partitioned():
 				return t.Errorf(tables.ErrInvalid, "the keyspace %s has records, and is not protected", info.Name)
 			}
-			return t.Errorf(tables.ErrInvalid, "the keyspace %s has records; to make a table of them, create it unprotected, "+
-				"repair it, add its indexes, and then protect it", info.Name)
+			return t.Errorf(tables.ErrInvalid, "the keyspace %s has records; to make a table of them, create it with "+
+				"locus table create --unprotected, repair it, add its indexes, and then protect it", info.Name)
 		}
 	}
 	return nil

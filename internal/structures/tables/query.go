@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -138,8 +139,8 @@ func (s scope) liveIndex(name string) (*index, error) {
 // narrow sets the span.
 func (p *plan) narrow(q Query) (err error) {
 	fields := p.order().Fields
-	lower := given(q.From) || given(q.After)
-	upper := given(q.Through) || given(q.Before)
+	lower := q.From != nil || q.After != nil
+	upper := q.Through != nil || q.Before != nil
 	p.equal, err = p.packValues(p.order(), q.Equal)
 	switch {
 	case err != nil:
@@ -148,7 +149,9 @@ func (p *plan) narrow(q Query) (err error) {
 		return errors.New("the limit is negative")
 	case q.Offset < 0:
 		return errors.New("the offset is negative")
-	case given(q.From) && given(q.After), given(q.Through) && given(q.Before):
+	case isNull(q.From) || isNull(q.After) || isNull(q.Through) || isNull(q.Before):
+		return errors.New("a bound of the query is null or a nil pointer; to leave a bound out, do not set it")
+	case q.From != nil && q.After != nil, q.Through != nil && q.Before != nil:
 		return errors.New("a query has at most one lower and one upper bound")
 	case (lower || upper) && len(q.Equal) == len(fields):
 		return errors.New("the query has a bound, but its list of equal values leaves no field for it")
@@ -199,12 +202,18 @@ func (p *plan) narrow(q Query) (err error) {
 	return nil
 }
 
-// given reports whether a bound of a Query is neither nil nor a nil pointer.
-func given(bound any) bool { return bound != nil && reflect.Indirect(reflect.ValueOf(bound)).IsValid() }
+// isNull reports whether a bound of a Query is set, but has no value. That is usually an accident, which must not select
+// all records.
+func isNull(bound any) bool {
+	if raw, ok := bound.(json.RawMessage); ok {
+		return string(raw) == "null"
+	}
+	return bound != nil && !reflect.Indirect(reflect.ValueOf(bound)).IsValid()
+}
 
 // setBound sets b to a value of the bounded field, if one is given.
 func (p *plan) setBound(b *bound, value any, suffix []byte) error {
-	if !given(value) {
+	if value == nil {
 		return nil
 	}
 	element, err := p.convert(p.bounded, value)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log"
 	"slices"
 	"unicode/utf8"
 
@@ -197,13 +196,6 @@ func (t *Table) Decode(value []byte) (any, error) { return t.mapping.Decode(valu
 // Encode returns the row that a Go program's record is stored as. record has the type of Row.Record.
 func (t *Table) Encode(record any) (*Row, error) {
 	b, err := exactjson.Marshal(record)
-	if _, changed := err.(*exactjson.TextError); changed {
-		// A refusal would stop a program that merely cuts a string in the middle of a character.
-		t.mapping.warned.Do(func() {
-			log.Printf("locus: table %q: a string is not UTF-8, so JSON replaces bytes of it; use a []byte", t.name)
-		})
-		b, err = json.Marshal(record)
-	}
 	if err != nil {
 		return nil, t.Errorf(ErrInvalid, "%w", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -40,8 +39,6 @@ type Mapping struct {
 	Codec func(Field) Codec
 	// KeepUnknown returns updated, with the fields of stored that the program does not know.
 	KeepUnknown func(stored []byte, decoded any, updated []byte) []byte
-
-	warned sync.Once // about a string that is not UTF-8
 }
 
 // Codec reads one field as a Go program does.

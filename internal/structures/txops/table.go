@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strconv"
 
 	"github.com/locuskv/locus/internal/base/lists"
@@ -162,9 +163,23 @@ func count(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	return strconv.AppendInt(nil, int64(n), 10), err
 }
 
+// DropPlaceholders removes the null bounds of an operation that names all four bounds. No query can have them all, and
+// deployed Go apps write null for those that they lack.
+func (o *Op) DropPlaceholders() {
+	bounds := []*json.RawMessage{&o.From, &o.After, &o.Through, &o.Before}
+	if slices.ContainsFunc(bounds, func(b *json.RawMessage) bool { return *b == nil }) {
+		return
+	}
+	for _, b := range bounds {
+		if string(*b) == "null" {
+			*b = nil
+		}
+	}
+}
+
 func (o *Op) query() tables.Query {
 	bound := func(raw json.RawMessage) any {
-		if raw == nil || string(raw) == "null" {
+		if raw == nil {
 			return nil
 		}
 		return raw

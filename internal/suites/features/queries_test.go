@@ -26,7 +26,6 @@ func TestAQueryUsesAnIndex(t *testing.T) {
 	orders := table.MustDefine[order]("orders", []string{"id"}, table.Index{Name: "by-customer", Fields: []string{"customer"}})
 	inWorld(t, func(t *testing.T, w *world) {
 		require.NoError(t, tabledb.Create(w.ctx, w.DB, orders))
-		require.NoError(t, tabledb.Protect(w.ctx, w.DB, orders)) // queries use only the indexes of protected tables
 		require.NoError(t, tabledb.Runner(w.DB).Transact(w.ctx, func(tx txn.Tx) (err error) {
 			for id := range 100 {
 				err = errors.Join(err, orders.Insert(tx, order{ID: id, Customer: id % 50}))

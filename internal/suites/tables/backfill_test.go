@@ -180,7 +180,7 @@ func TestLargeTable(t *testing.T) {
 			}))
 		}
 		users := define[user](name, byCity)
-		require.NoError(t, tabledb.Create(ctx, db, users))
+		require.NoError(t, createUnprotected(db, users))
 		_, err := list(db, users, table.Query{Index: "by-city"})
 		require.ErrorIs(t, err, table.ErrIndexNotReady, "the keyspace had records")
 		require.ErrorIs(t, users.AddIndex(ctx, failingAfter(db, 28), "by-city"), errInterrupted)

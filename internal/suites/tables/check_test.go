@@ -131,15 +131,6 @@ func TestCheckEndsWhileWritersAppend(t *testing.T) {
 	})
 }
 
-func TestANilPointerIsNoBound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		db, _ := start(t)
-		users, _ := create[user](t, db)
-		require.NoError(t, put(db, users, manyUsers(0, 2)...))
-		require.Equal(t, manyUsers(0, 2), scan(t, db, users, table.Query{Before: (*int)(nil)}))
-	})
-}
-
 // TestUseBeforeRepair: entries that disagree with their records are neither returned nor keep their unique values.
 func TestUseBeforeRepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -184,7 +175,7 @@ func TestAdoptKeyspace(t *testing.T) {
 			must(db.Keyspace(name).Put(ctx, []byte(u.Email), must(json.Marshal(u))))
 		}
 		users := define[user](name, byEmail)
-		require.NoError(t, tabledb.Create(ctx, db, users))
+		require.NoError(t, createUnprotected(db, users))
 		require.ErrorContains(t, users.AddIndex(ctx, run, "by-email"), `bad record at "user0": its primary key is (0)`)
 		require.Len(t, problems(t, db, users.Repair), 20)
 		require.NoError(t, users.AddIndex(ctx, run, "by-email"))

@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
@@ -57,11 +59,16 @@ func define[T any](name string, indexes ...table.Index) *table.Table[T] {
 	return table.MustDefine[T](name, []string{"id"}, indexes...)
 }
 
+// create creates an unprotected table, so that tests can write past it.
 func create[T any](t *testing.T, db *client.DB, indexes ...table.Index) (*table.Table[T], string) {
 	name := newName()
 	created := define[T](name, indexes...)
-	require.NoError(t, tabledb.Create(ctx, db, created))
+	require.NoError(t, createUnprotected(db, created))
 	return created, name
+}
+
+func createUnprotected[T any](db *client.DB, t *table.Table[T]) error {
+	return tableclient.Create(ctx, db, tables.Of(t), tables.Of(t).Declared())
 }
 
 // put writes records in one transaction.

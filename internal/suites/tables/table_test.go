@@ -103,7 +103,7 @@ func TestInvalidArguments(t *testing.T) {
 		require.ErrorContains(t, err, "the primary key is (id integer), but this program declares (email string)")
 		_, err = list(db, define[user](name, table.Index{Name: "by-city", Fields: []string{"city"}, Unique: true}), table.Query{Index: "by-city"})
 		require.ErrorContains(t, err, `"by-city" is (city string), but this program declares (city string) unique`)
-		require.ErrorContains(t, put(db, table.MustDefine[user](name, []string{"email"}), user{Email: "\xff"}), "JSON changes the key field")
+		require.ErrorContains(t, put(db, table.MustDefine[user](name, []string{"email"}), user{Email: "\xff"}), "is not UTF-8")
 	})
 }
 
@@ -142,7 +142,7 @@ func TestCreate(t *testing.T) {
 
 		require.NoError(t, db.CreateKeyspace(ctx, foreign+"-indexes", client.KeyspaceOptions{}))
 		rawPut(t, db, foreign+"-indexes", 1, "not an entry")
-		require.ErrorContains(t, tabledb.Create(ctx, db, define[user](foreign)), "has records, but no table definition")
+		require.ErrorContains(t, tabledb.Create(ctx, db, define[user](foreign)), foreign+"-indexes has records")
 
 		errs := make(chan error)
 		for range 3 {

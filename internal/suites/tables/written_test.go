@@ -4,14 +4,13 @@ package tables
 
 import (
 	"encoding/json"
-	"log"
-	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
@@ -42,10 +41,6 @@ func TestRecordsAreReadAsWritten(t *testing.T) {
 		assert.Equal(t, json.Number("9007199254740993"), got.Extra)
 		assert.Contains(t, update(true), "9007199254740993")
 
-		var logged strings.Builder
-		defer log.SetOutput(log.Writer())
-		log.SetOutput(&logged)
-		require.NoError(t, put(db, records, record{ID: 2, Extra: "\xff"}, record{ID: 3, Extra: "\xfe"}))
-		assert.Equal(t, 1, strings.Count(logged.String(), "not UTF-8"))
+		assert.ErrorIs(t, put(db, records, record{ID: 2, Extra: "\xff"}), table.ErrInvalid)
 	})
 }

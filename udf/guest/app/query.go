@@ -2,10 +2,8 @@ package app
 
 import (
 	"cmp"
-	"errors"
 	"iter"
 	"math"
-	"reflect"
 
 	"github.com/locuskv/locus/txn"
 )
@@ -23,16 +21,16 @@ type Query struct {
 
 // query runs an operation on the records that q selects.
 func query[R any](op, table string, q Query) (result R, _ error) {
-	for _, bound := range []any{q.From, q.After, q.Through, q.Before} {
-		if bound != nil && !reflect.Indirect(reflect.ValueOf(bound)).IsValid() {
-			return result, errors.New("a bound of the query is a nil pointer; to leave a bound out, do not set it")
+	o := operation{
+		"op": op, "table": table, "index": q.Index, "equal": q.Equal,
+		"reverse": q.Reverse, "limit": q.Limit, "offset": q.Offset, "cursor": q.Cursor,
+	}
+	for name, bound := range map[string]any{"from": q.From, "after": q.After, "through": q.Through, "before": q.Before} {
+		if bound != nil { // a nil pointer becomes null, which the node refuses
+			o[name] = bound
 		}
 	}
-	return do[R](operation{
-		"op": op, "table": table, "index": q.Index, "equal": q.Equal,
-		"from": q.From, "after": q.After, "through": q.Through, "before": q.Before,
-		"reverse": q.Reverse, "limit": q.Limit, "offset": q.Offset, "cursor": q.Cursor,
-	})
+	return do[R](o)
 }
 
 // Page is a part of the records that a query selects.
