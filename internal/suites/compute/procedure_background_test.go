@@ -588,19 +588,24 @@ func TestPermissionsOfBackgroundProcedures(t *testing.T) {
 		require.NoError(w, err)
 		require.ErrorIs(w, failure(), client.ErrPermission)
 
-		for _, g := range []client.Grant{write, read} {
-			_, err = w.DB.Auth().Revoke(ctx, "ann", g)
-			require.NoError(w, err)
-			w.put("trigger", "")
-			_, err = w.DB.RetryTask(ctx, w.tasks(1, dead)[0].ID) // it must not get the change either
-			require.NoError(w, err)
-			time.Sleep(100 * time.Millisecond)
-			require.ErrorContains(w, failure(), "lacks the permission "+string(g.Permission))
-		}
-		_, err = w.DB.Auth().RemoveUser(ctx, "ann")
+		// Without write, the trigger's calls fail. Without read, the retry of such a call must not get the change either.
+		_, err = w.DB.Auth().Revoke(ctx, "ann", write)
 		require.NoError(w, err)
 		w.put("trigger", "")
-		require.ErrorContains(w, failure(), "user who exists")
+		task := w.tasks(1, dead)[0]
+		require.ErrorContains(w, task.Err, "lacks the permission write")
+		retry := func() error {
+			_, err := w.DB.RetryTask(ctx, task.ID)
+			require.NoError(w, err)
+			time.Sleep(10 * time.Minute)
+			return w.tasks(1, dead)[0].Err
+		}
+		_, err = w.DB.Auth().Revoke(ctx, "ann", read)
+		require.NoError(w, err)
+		require.ErrorContains(w, retry(), "lacks the permission read")
+		_, err = w.DB.Auth().RemoveUser(ctx, "ann")
+		require.NoError(w, err)
+		require.ErrorIs(w, retry(), client.ErrPermission)
 	}, locustest.Permissions(), procedure("sign", sign, udf.AsCaller()), tell, leak, send)
 }
 

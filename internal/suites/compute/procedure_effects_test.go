@@ -293,8 +293,10 @@ func TestU26ATenantCannotSellAnotherTenantsSeats(t *testing.T) {
 			_, err = b.call(ann, path+"-as-caller", sell("a"), client.DryRun())
 			require.NoError(t, err)
 
-			// Without the option, the procedure has its own rights, and its details are hidden.
-			r, err = b.call(ann, path, sell("c"))
+			// Without the option, the grant confines the procedure, and its details are hidden.
+			_, err = b.call(ann, path, sell("c"))
+			require.ErrorContains(t, err, "--unconfined")
+			r, err = b.call(ann, path, sell("a"))
 			require.NoError(t, err)
 			require.Equal(t, "ann", r.Value)
 			_, err = b.call(ann, path, taken)

@@ -332,7 +332,7 @@ func TestPermissionsOfViews(t *testing.T) {
 			{reader, "sum", "z", "secret"},
 			{part, "sum", "a", `execute of function "sum" on keyspace "data"`},
 			{home("a"), "sum", "a", ""},
-			{home("a"), "sum", "z", "details are hidden"},
+			{home("a"), "sum", "z", "--unconfined"},
 			{home("z"), "sum", "a", "lacks the permission"},
 			{part, "own-sum", "a", ""},
 			{part, "own-sum", "z", "lacks the permission"},
