@@ -158,7 +158,7 @@ func (s secured) testOwnersOfJobs(t *testing.T) {
 	require.Contains(t, succeeds(t, owl, "schedule create nightly counter 1 -k nights --cron @daily --key n").out, "owner     owl\n")
 	require.Regexp(t, `nightly .* owl +2026-\S+Z\n`, succeeds(t, s.root, "job list --owner owl --unfinished").out)
 	require.JSONEq(t, "[]", succeeds(t, s.root, "job list --owner lark -o json").out)
-	require.Contains(t, succeeds(t, s.root, "user remove owl").err, `pause, and "locus job cancel ID" ends them: nightly`)
+	require.Contains(t, succeeds(t, s.root, "user remove owl").err, `and "locus job cancel ID" ends them: nightly`)
 	locus(t, s.root, "job", "delete", "nightly").fails(t, "cancel it first")
 	succeeds(t, s.root, "job cancel nightly")
 	require.Regexp(t, `state     canceled\nby        \S`, succeeds(t, s.root, "job show nightly").out)

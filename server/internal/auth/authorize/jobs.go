@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth/policy"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 )
 
@@ -94,12 +95,17 @@ func (s *scope) createAgain(j *locuspb.Job, version uint32) {
 // Rule U34: A job runs only while its owner could create it.
 // A node checks this before it begins to work on a job, and ends that work as soon as the owner loses any grant, before
 // it confirms the change (auth.Authority.WatchOwner). The next order begins the work again, or pauses the job. Resuming a
-// job and serving a sink have the same check, also for administrators. A job that no user owns needs no grants.
+// job and serving a sink have the same check, also for administrators. A job that no user owns needs no grants. Nor does
+// one of an app's internal function, such as a declared trigger: it is a part of the app, which outlasts its deployer.
 //
 // Without it: a user's window keeps copying salaries into the user's keyspace after a revocation.
 //
 // Tests: in internal/suites/features, TestAUserThroughTime; in internal/suites/permissions, TestU34….
 func (c *Checker) CheckOwner(ctx context.Context, j *locuspb.Job) error {
+	function := api.JobFunction(j.Work)
+	if info, _ := functions.Choose(c.Map.FunctionVersions(function), function, j.Version); info.GetInternal() {
+		return nil
+	}
 	u, err := c.owner(j.Owner)
 	if u == nil {
 		return err

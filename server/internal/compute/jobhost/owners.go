@@ -119,9 +119,12 @@ func (h *Host) pauseDeniedSinks(ctx context.Context) {
 	}
 }
 
-// originOf returns the origin of a job's calls.
+// originOf returns the origin of a job's calls. An app confines its calls itself, and its jobs may outlast their owners.
 func originOf(j *locuspb.Job) *locuspb.Origin {
-	return functions.Origin(j.Owner, api.JobFunction(j.Work))
+	if function := api.JobFunction(j.Work); !functions.InApp(function) {
+		return functions.Origin(j.Owner, function)
+	}
+	return nil
 }
 
 // recordedOwner returns what a record says of a caller: nothing, until all nodes respect owners.

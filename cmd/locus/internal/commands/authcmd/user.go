@@ -72,7 +72,7 @@ func warnOfJobs(ctx context.Context, env *cli.Env, db *client.DB, user string) {
 	if err != nil {
 		warn(env, `the user's jobs pause, and could not be listed: see "locus job list --owner"`)
 	} else if len(ids) > 0 {
-		warn(env, `these jobs of the user pause, and "locus job cancel ID" ends them: %s`, strings.Join(ids, ", "))
+		warn(env, `these jobs of the user pause, except an app's own, and "locus job cancel ID" ends them: %s`, strings.Join(ids, ", "))
 	}
 }
 
