@@ -18,6 +18,7 @@ type (
 	//	Function string // for PermissionExecute and PermissionMonitor: a name or a pattern
 	//	Exact bool      // for PermissionExecute: a run must cover all keys with the prefix, not a part of them
 	//	Argument []byte // for PermissionExecute: the only argument that is allowed; nil: any
+	//	Unconfined bool // for PermissionExecute: a call that begins within the prefix may reach all that its function declares
 	Grant = api.Grant
 	// Permission is what a Grant allows.
 	Permission = api.Permission
