@@ -222,7 +222,7 @@ func (tx *Tx) fetch(global [][]byte, p purpose) error {
 			tx.noteProposed(key, resp.GetGet())
 			tx.noteTurn(claims[i], resp.GetGet())
 		}
-		if err := tx.resolveAdd(key, item.Value); err != nil {
+		if err := tx.resolveAdd(key, item); err != nil {
 			return err
 		}
 	}

@@ -2,8 +2,10 @@ package client
 
 import (
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 )
@@ -11,7 +13,7 @@ import (
 // longestInteger is the value of a mutation whose sum is not known yet, so that it counts against the size limit.
 var longestInteger = []byte("-9223372036854775808")
 
-// Add adds n to a decimal integer, and writes the sum like a Put without options. A missing record counts as 0. The sum
+// Add adds n to a decimal integer, and keeps the record's expiry. A missing record counts as 0. The sum
 // is computed at the commit, so Add causes no conflict unless the transaction also gets the key or scans a span that
 // contains it. Such reads see the sum. If the value is not an integer, or the sum overflows an int64, Transact returns
 // an *InvalidArgumentError. Before cluster version 8, Add reads the key and can conflict.
@@ -35,12 +37,16 @@ func (tx *Tx) add(key Key, n int64) error {
 		if err := tx.fetch([][]byte{global}, forReading); err != nil {
 			return err
 		}
-		old := tx.item(global).Value
-		sum, err := message.Sum(key.key, old, old != nil, n)
+		old := tx.item(global)
+		sum, err := message.Sum(key.key, old.Value, old.Value != nil, n)
 		if err != nil {
 			return err
 		}
-		return tx.write(key, &locuspb.Mutation{Value: sum}, nil)
+		expiry := ExpiresAt(old.Expires.Time())
+		if own := tx.written[string(global)]; own != nil && own.ExpiresMs == 0 { // its TTL counts from the commit
+			expiry = TTL(time.Duration(own.TtlMs) * time.Millisecond)
+		}
+		return tx.write(key, &locuspb.Mutation{Value: sum}, []WriteOption{expiry})
 	}
 	if err := tx.write(key, &locuspb.Mutation{Value: longestInteger}, nil); err != nil {
 		return err
@@ -59,19 +65,20 @@ func (tx *Tx) touched(key []byte) bool {
 		slices.ContainsFunc(tx.scans, func(s *txScan) bool { return s.whole.Contains(key) })
 }
 
-// resolveAdd turns the pending add to a global key, if there is one, into a put. old is the value that the run has read.
-func (tx *Tx) resolveAdd(key, old []byte) error {
+// resolveAdd turns the pending add to a global key, if there is one, into a put. old is the record that the run has read.
+func (tx *Tx) resolveAdd(key []byte, old Item) error {
 	n, pending := tx.adds[string(key)]
 	if !pending {
 		return nil
 	}
 	_, user := tx.userKey(key)
-	sum, err := message.Sum(user, old, old != nil, n)
+	sum, err := message.Sum(user, old.Value, old.Value != nil, n)
 	if err != nil {
 		return err
 	}
 	delete(tx.adds, string(key))
-	tx.written[string(key)].Value = sum
+	m := tx.written[string(key)]
+	m.Value, m.ExpiresMs = sum, hlc.Timestamp(old.Expires).Millis()
 	tx.size += len(sum) - len(longestInteger)
 	return nil
 }

@@ -182,7 +182,8 @@ func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error)
 // Rule T23: Adds are evaluated at the commit.
 // The anchor computes each sum in the commit's entry, from its own record or from the one that came with the key's
 // exclusive lock. Such a record must not have expired by the commit's timestamp (rule T8). An invalid sum rejects the
-// whole transaction. A lock returns at most 20 bytes for each value, because no limit counts the old values.
+// whole transaction. A lock returns at most 20 bytes for each value, because no limit counts the old values. The sum
+// keeps the record's expiry, which is a part of the entry or the unlock message, so replicas of any release apply it alike.
 //
 // Without it: two transactions add to the same old value, and one of the updates is lost.
 //
@@ -202,7 +203,7 @@ func (b *batch) writesOfPart(p *footprint.Part, records []*locuspb.GetResponse) 
 		if err != nil {
 			return nil, err
 		}
-		writes = append(writes, entry.DataWrite{Key: add.Key, Value: sum})
+		writes = append(writes, entry.DataWrite{Key: add.Key, Value: sum, Expires: hlc.Timestamp(records[i].GetExpires())})
 	}
 	if len(p.Adds) > 0 {
 		slices.SortFunc(writes, func(x, y entry.DataWrite) int { return bytes.Compare(x.Key, y.Key) })

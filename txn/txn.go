@@ -31,9 +31,9 @@ type Tx interface {
 	GetForUpdate(keyspace string, key []byte) (value []byte, found bool, err error)
 	// Put writes a record when the transaction commits.
 	Put(keyspace string, key, value []byte) error
-	// Add adds n to a decimal integer when the transaction commits. A missing record counts as 0. Add causes no
-	// conflict unless the transaction also reads the key. The transaction fails if the value is not an integer, or if
-	// the sum overflows an int64.
+	// Add adds n to a decimal integer when the transaction commits. A missing record counts as 0, and an existing one
+	// keeps its expiry. Add causes no conflict unless the transaction also reads the key. The transaction fails if the
+	// value is not an integer, or if the sum overflows an int64.
 	Add(keyspace string, key []byte, n int64) error
 	// Delete deletes a record, if there is one, when the transaction commits.
 	Delete(keyspace string, key []byte) error
