@@ -29,8 +29,8 @@ type FollowOptions struct {
 	FullEvery time.Duration
 	// Keep is how many full backups stay, together with the changes since the oldest of them. 0: all.
 	Keep int
-	// Hold is how long the cluster keeps its changes after the last segment, at the cost of disk space. If Follow does not
-	// continue in that time, the log has a gap. Default 1 h, at most 24 h.
+	// Hold limits how long the cluster keeps its changes after the last segment, to at most 24 h. If Follow does not
+	// continue in that time, the log has a gap. 0: only the nodes' budget for unread changes limits it.
 	Hold time.Duration
 	// Once makes Follow return when the log has reached the present, after a full backup if one is due.
 	Once bool
@@ -38,14 +38,16 @@ type FollowOptions struct {
 	Note func(text string)
 }
 
+const longestHold = 24 * time.Hour
+
 // Validate returns an error that names a wrong option.
 func (o FollowOptions) Validate() error {
-	switch hold := cmp.Or(o.Hold, time.Hour); {
+	switch hold := cmp.Or(o.Hold, longestHold); {
 	case len(o.Keyspaces) > 0 && len(o.Exclude) > 0:
 		return errSelectedAndExcluded
 	case o.BytesPerSecond < 0 || o.Keep < 0 || o.Interval < 0 || o.FullEvery < 0:
 		return errors.New("the rate, the interval, the time between full backups and their number can't be negative")
-	case hold < time.Minute || hold > 24*time.Hour:
+	case hold < time.Minute || hold > longestHold:
 		return fmt.Errorf("--hold (FollowOptions.Hold) is %v, and must be between 1m and 24h", o.Hold)
 	case o.Interval > hold/2:
 		return fmt.Errorf("an interval of %v needs a --hold (FollowOptions.Hold) of at least twice that", o.Interval)
@@ -66,7 +68,6 @@ func Follow(ctx context.Context, db *client.DB, r *Repository, o FollowOptions) 
 	defer rawclient.Of(db).Audit(ctx, "continuous_backup", r.name, o.Keyspaces...)(&err)
 	o.Interval = cmp.Or(o.Interval, 5*time.Second)
 	o.FullEvery = cmp.Or(o.FullEvery, 24*time.Hour)
-	o.Hold = cmp.Or(o.Hold, time.Hour)
 	f := &follower{db: db, o: o, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, notes: &notes{to: o.Note}}
 	if err := f.begin(ctx, r); err != nil {
 		return err
@@ -191,7 +192,7 @@ func (f *follower) keepHolding(ctx context.Context, from client.Timestamp) (stop
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for retry.Sleep(ctx, min(f.o.Hold/4, 30*time.Second)) == nil {
+		for retry.Sleep(ctx, min(cmp.Or(f.o.Hold, longestHold)/4, 30*time.Second)) == nil {
 			_ = f.advance(ctx, client.BackupPosition{From: from}) // if the hold ends, the round reports it
 		}
 	}()

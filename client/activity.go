@@ -51,7 +51,7 @@ type Activity struct {
 	// hold. Only its owner and administrators get it.
 	Detail   string `json:"detail,omitempty"`
 	Requests uint64 `json:"requests,omitempty"` // of a connection
-	// Holds is the time of the timestamp that a hold keeps readable, and Until its deadline.
+	// Holds is the time of the timestamp that a hold keeps readable, and Until its deadline, if it has one.
 	Holds time.Time `json:"holds,omitzero"`
 	Until time.Time `json:"until,omitzero"`
 }
@@ -139,7 +139,10 @@ func activityOf(m *locuspb.Activity) Activity {
 		Store: StoreID(m.StoreId), Address: m.Address, What: m.What, Keyspace: m.Keyspace, Detail: m.Detail, Requests: m.Requests,
 	}
 	if m.Timestamp != 0 {
-		a.Holds, a.Until = Timestamp(m.Timestamp).Time().UTC(), Timestamp(m.Deadline).Time().UTC()
+		a.Holds = Timestamp(m.Timestamp).Time().UTC()
+	}
+	if m.Deadline != 0 {
+		a.Until = Timestamp(m.Deadline).Time().UTC()
 	}
 	return a
 }

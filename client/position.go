@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -17,14 +18,16 @@ type BackupPosition struct {
 }
 
 // AdvanceBackup records the position of a continuous backup, as package backup does after each segment. The cluster
-// keeps the changes above p.From for the time hold, at most 24 h, as far as it still has them. The timestamps of a position
-// never fall, so several processes can share it. Calls prolong the hold until p.From is 24 h old.
+// keeps the changes above p.From, as far as it still has them, within the nodes' budget for unread changes. The
+// timestamps of a position never fall, so several processes can share it. A hold other than 0 also limits the time, to at
+// most 24 h, and calls prolong it until p.From is 24 h old. Before cluster version 22, 0 stands for 24 h.
 //
 // The position stays in Status.Backups after its hold has ended, until DB.EndActivities removes it. It needs cluster
 // version 15.
 func (db *DB) AdvanceBackup(ctx context.Context, p BackupPosition, hold time.Duration) error {
 	_, err := callNew(ctx, db, "continuous backups", rpc(service.AdvanceBackup, &locuspb.AdvanceBackupRequest{
-		Name: api.Text(p.Name), Timestamp: uint64(p.From), Restorable: uint64(p.Restorable), DurationMs: hold.Milliseconds(),
+		Name: api.Text(p.Name), Timestamp: uint64(p.From), Restorable: uint64(p.Restorable),
+		DurationMs: cmp.Or(hold, 24*time.Hour).Milliseconds(), Lasting: hold == 0,
 	}))
 	return public(err, nil)
 }

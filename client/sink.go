@@ -21,10 +21,10 @@ const (
 	maxSinkPosition = 256 << 10
 	// maxSinkText bounds SinkReport.WaitsFor.
 	maxSinkText = 1000
-	// sinkHold is how long a saved position is held. A newer one is held after sinkHoldEvery.
+	// sinkHold is how long a saved position is held before cluster version 22, which gives it no deadline. A newer one is held after sinkHoldEvery.
 	sinkHold      = time.Hour
 	sinkHoldEvery = 30 * time.Second
-	// maxSinkLag is the age from which a position is not held, so that a receiver that is too slow can't fill the disks.
+	// maxSinkLag is the age from which a position gets no new hold, so that a slow receiver can't fill the disks of such a cluster.
 	maxSinkLag = 24 * time.Hour
 )
 
@@ -136,7 +136,7 @@ func (s *Sink) Claim(ctx context.Context) (Position, SinkStatus, error) {
 }
 
 // Report saves the owner's position, and renews its lease. If another process has taken over, it changes nothing, and the
-// status says so. The position stays usable for about an hour after it has last moved, so watch without Hold.
+// status says so. The cluster keeps the changes after the saved position, so watch without Hold.
 // Errors are those of Claim.
 func (s *Sink) Report(ctx context.Context, r SinkReport) (SinkStatus, error) {
 	ctx, cancel := s.ks.db.limited(ctx)

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/placement/internal/holdtable"
 )
 
@@ -24,6 +25,10 @@ const (
 	maxHeldAge  = 24 * time.Hour
 	holdIDLen   = 16
 	maxOwnerLen = 256
+	// noDeadline is the deadline of the positions that the stores keep within their budget of bytes (rule Y4).
+	noDeadline = uint64(hlc.Max)
+	// sinkLabel is the Owner with which clients hold the position of a sink.
+	sinkLabel = "sink"
 )
 
 // Hold makes a hold of a timestamp, or renews the one with the request's id. It calls done when every store that the
@@ -150,6 +155,9 @@ func (d *core) holdRecord(req *locuspb.HoldRequest) (*locuspb.Hold, error) {
 		return nil, &api.LimitError{What: "seconds that a hold can be renewed for", Limit: int64(last.Sub(created).Seconds()), Got: int64(d.clock.Sub(created).Seconds())}
 	}
 	rec.Deadline = max(rec.Deadline, uint64(min(last, d.clock.AddMillis(req.DurationMs))))
+	if rec.Owner == sinkLabel && rec.Name != "" && d.cat.version.at >= version.SafeDefaults {
+		rec.Deadline = noDeadline
+	}
 	return rec, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/placement/internal/holdtable"
 )
 
@@ -22,8 +23,8 @@ const maxStatusBackups = 20
 // the backup, and a feed refuses to skip changes that a store has dropped.
 //
 // Rule C17: The position of a continuous backup only moves forward, and outlives its deadline.
-// A position is a hold whose id follows from its name and its user. Its timestamp, its restorable moment and its deadline
-// never fall. After the deadline it keeps no history, but its record stays until somebody releases it.
+// A position is a hold whose id follows from its name and its user. Its timestamp, its restorable moment and its deadline,
+// if it has one, never fall. After the deadline it keeps no history, but its record stays until somebody releases it.
 //
 // Without it: the slower of two processes takes the position back, or the alert for a dead backup ends with its hold.
 //
@@ -65,7 +66,7 @@ func validatePosition(req *locuspb.AdvanceBackupRequest) error {
 }
 
 // positionRecord is the record that a request makes. A backup that is stuck at one timestamp, for example because its
-// repository is full, can prolong its hold only until that timestamp has the age maxHeldAge.
+// repository is full, can prolong a hold with a deadline only until that timestamp has the age maxHeldAge.
 func (d *core) positionRecord(req *locuspb.AdvanceBackupRequest) (*locuspb.Hold, error) {
 	id := holdtable.PositionID(req.Name, req.Holder)
 	rec := proto.CloneOf(d.cat.holds.Get(string(id)))
@@ -80,7 +81,12 @@ func (d *core) positionRecord(req *locuspb.AdvanceBackupRequest) (*locuspb.Hold,
 	}
 	rec.Timestamp, rec.Restorable = max(rec.Timestamp, req.Timestamp), max(rec.Restorable, req.Restorable)
 	renewed := min(d.clock, hlc.Timestamp(rec.Timestamp).Add(maxHeldAge))
-	rec.Deadline = max(rec.Deadline, uint64(renewed.AddMillis(req.DurationMs)))
+	switch deadline := uint64(renewed.AddMillis(req.DurationMs)); {
+	case req.Lasting && d.cat.version.at >= version.SafeDefaults:
+		rec.Deadline = noDeadline
+	case rec.Deadline == noDeadline || rec.Deadline < deadline:
+		rec.Deadline = deadline
+	}
 	return rec, nil
 }
 

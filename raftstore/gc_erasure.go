@@ -12,7 +12,6 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/text/duration"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/leftover"
@@ -416,8 +415,8 @@ func (x *erasure) awaitDiscard() {
 	case now < until || blocks(s.holds.OldestHeld(now)):
 		// The retention window or one of the cluster's holds still needs the versions.
 	case blocks(s.holds.OldestKept(now)):
-		obstacle = fmt.Sprintf("a paused or slow job keeps its unread changes for up to %s",
-			duration.Format(s.opts.UnreadKept))
+		obstacle = fmt.Sprintf(`the job %q keeps its unread changes: let it catch up, or end it with "locus job cancel"`,
+			s.slowestJob.Load())
 	case s.checkpoints.requested.Load() == 0:
 		s.checkpoint(raftlog.Batch{}, nil) // only a checkpoint raises the discard sequence
 	}

@@ -16,7 +16,7 @@ import (
 // Rule C18: A wider retention window only delays garbage collection.
 // Moves and merges wait for Options.Retention alone (rules C9 and M6), and the history that is older is best effort. A
 // store drops it while its disk is nearly full, and shortens it while the versions of one key outgrow the engine's
-// tables. The position of a continuous backup gives way likewise, because it may outlive its process by a day. A read
+// tables. The position of a continuous backup also gives way on a nearly full disk, because it outlives its process. A read
 // that needs dropped history is refused, and tries the other replicas. Checkpoints save the window, so it also holds
 // after a restart without a placement driver.
 //
@@ -26,6 +26,9 @@ import (
 // Tests: TestC18… here and in raftstore/engine; in server, TestRetention….
 type window struct {
 	option atomic.Int64 // a time.Duration; 0: the cluster has none
+	// crowdedFrom is the timestamp since which one key has got as many versions as the engine's tables should have, as of
+	// the last checkpoint; 0: none has.
+	crowdedFrom atomic.Uint64
 
 	// The ticker's last readings of Store.Window and of Store.affordedWindow.
 	wanted, afforded time.Duration
@@ -54,18 +57,23 @@ func (s *Store) affordedWindow() time.Duration {
 	return s.Window()
 }
 
-// collectedWindow returns the age up to which a checkpoint keeps history apart from holds, and bounds the positions of
-// backups in the same way.
+// collectedWindow returns the age up to which a checkpoint keeps history apart from holds. It also bounds the history
+// for the readers of changes.
 func (s *Store) collectedWindow(now hlc.Timestamp) time.Duration {
 	var from hlc.Timestamp // of the history that the store has room for
-	if s.opts.DiskNearlyFull() {
-		from = now
-	} else if e, ok := s.engine.(engine.Crowded); ok {
+	if e, ok := s.engine.(engine.Crowded); ok {
 		if upTo := e.ExcessVersions(); upTo > s.holds.Discarded() {
 			from = s.holds.TimeOf(upTo, now)
 		}
 	}
-	s.holds.Yield(min(from, now.Add(-s.opts.Retention)))
+	s.window.crowdedFrom.Store(uint64(from))
+	s.holds.LimitUnread(s.unreadBudget(), now.Add(-s.opts.Retention))
+
+	if s.opts.DiskNearlyFull() {
+		s.holds.Yield(now.Add(-s.opts.Retention))
+		return s.opts.Retention
+	}
+	s.holds.Yield(0)
 	return min(s.Window(), max(s.opts.Retention, now.Sub(from)))
 }
 

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/retention"
@@ -22,10 +24,14 @@ const surveysPerWindow = 20
 // surveyFrontiersDue reads the frontiers if it is time for that, or if garbage collection waits for them after a
 // restart.
 //
-// Rule Y4: Every replica retains unread changes.
-// Each store reads the frontiers in its progress records 20 times per retention window, and retains newer versions for
-// up to Options.UnreadKept (an hour). This needs no other node, so it works while the range has no quorum. A frontier
-// acts as a hold (rule C9) for its own range, and does not restrict the moves of other ranges. A leaseholder that was
+// Rule Y4: Every replica retains unread changes, within a budget of bytes.
+// Each store reads the frontiers in its progress records 20 times per retention window, and retains newer versions. The
+// positions of sinks and of continuous backups are holds without a deadline. No time limits any of these readers. Beyond
+// the retention window, a store keeps as much history for them as it has applied within its last unreadBudget bytes,
+// and checkpoints save that count. It reports the use of the budget, so that "locus status --check" fails at a quarter.
+//
+// Frontiers need no other node, so they work while the range has no quorum. A frontier acts as a hold (rule C9) for its
+// own range, and does not restrict the moves of other ranges. A leaseholder that was
 // created from a snapshot reads older changes from another replica (server/internal/compute/jobhost/continuous_range.go:
 // elsewhere).
 //
@@ -33,10 +39,11 @@ const surveysPerWindow = 20
 // asks for that (server/events/follower.go: read).
 //
 // Without it: a range loses its quorum for 20 minutes while its trigger is 50 ms behind. The retention window moves on,
-// and the first of two overwrites is lost.
+// and the first of two overwrites is lost. Or a trigger is paused over a weekend, and loses changes on an empty disk. Or,
+// without the budget, a forgotten one fills the disks.
 //
 // Tests: TestY4EveryReplicaKeepsUnreadChanges, TestY4UnreadChangesConcernTheirOwnRange,
-// TestY4AYoungLeaseholderReadsElsewhere, TestY4AGapPausesATrigger.
+// TestY4AYoungLeaseholderReadsElsewhere, TestY4AGapPausesATrigger; in internal/suites/features, TestY4….
 func (s *Store) surveyFrontiersDue() {
 	every := max(1, int32(s.opts.Retention/surveysPerWindow/s.opts.TickInterval/housekeepingTicks))
 	resume := s.restart.mayResume()
@@ -62,6 +69,32 @@ func (s *Store) surveyFrontiersDue() {
 	})
 }
 
+// written returns about how many bytes this process has added to the engine.
+func (s *Store) written() int64 {
+	const appliedStateBytes = 128 // each entry leaves a version of its range's applied state
+	return int64(s.metrics.bytes.Load() + appliedStateBytes*s.metrics.applied.Load())
+}
+
+// unreadBudget returns Options.UnreadBudget, or less if the engine would get too many versions of one key within it.
+func (s *Store) unreadBudget() int64 {
+	const crowding = 8 // times engine.Tuning.KeyBytes is 1 GiB, a quarter of what a table can have
+	budget := s.opts.UnreadBudget()
+	if from := hlc.Timestamp(s.window.crowdedFrom.Load()); from != 0 {
+		return min(budget, crowding*s.holds.WrittenSince(from))
+	}
+	return budget
+}
+
+// UnreadUsage returns the use of the budget for unread changes. A reader within the retention window uses none of it.
+func (s *Store) UnreadUsage() []share.Usage {
+	now := s.clock.Wall()
+	oldest := s.holds.OldestUnread(now)
+	if oldest == 0 || now.Sub(oldest) < s.opts.Retention {
+		return nil
+	}
+	return []share.Usage{{Name: share.UnreadBytes, Used: s.holds.WrittenSince(oldest), Max: s.unreadBudget()}}
+}
+
 // oldestUnread returns the timestamp from which changes are to be kept for the jobs of this store's ranges; 0: none. It tells each
 // replica that of its own jobs.
 func (s *Store) oldestUnread() (oldest hlc.Timestamp, err error) {
@@ -74,41 +107,43 @@ func (s *Store) oldestUnread() (oldest hlc.Timestamp, err error) {
 		visited = append(visited, s.replicasIn(keys.KeySpan(f.key))...)
 	}
 	for _, r := range distinct(visited) {
-		own, err := r.oldestUnread(frontiers)
+		own, err := r.slowestJob(frontiers)
 		if err != nil {
 			return 0, err
 		}
-		r.unread.Store(uint64(own))
-		if own != 0 {
-			s.unread.Put(r.id, true)
-			oldest = min(own, cmp.Or(oldest, own))
+		r.unread.Store(uint64(own.done))
+		if own.done == 0 {
+			continue
+		}
+		s.unread.Put(r.id, true)
+		if oldest == 0 || own.done < oldest {
+			oldest = own.done
+			s.slowestJob.Store(own.job)
 		}
 	}
 	return oldest, nil
 }
 
-// oldestUnread returns the timestamp from which the range's jobs have yet to read changes; 0: none. frontiers are in key order.
-func (r *Replica) oldestUnread(frontiers []keyFrontier) (oldest hlc.Timestamp, err error) {
-	if len(frontiers) == 0 {
-		return 0, nil
-	}
-	desc, floor := r.snapshot().desc, r.store.clock.Wall().Add(-r.store.opts.UnreadKept)
+// slowestJob returns the oldest frontier for which the range keeps changes, raised to the budget's floor. It is zero if
+// there is none. frontiers are in key order.
+func (r *Replica) slowestJob(frontiers []keyFrontier) (slowest keyFrontier, err error) {
+	desc, floor := r.snapshot().desc, r.store.holds.Floor()
 	if desc == nil {
-		return 0, nil
+		return slowest, nil
 	}
 	i, _ := slices.BinarySearchFunc(frontiers, desc.Span.Start, func(f keyFrontier, key []byte) int { return bytes.Compare(f.key, key) })
 	for ; i < len(frontiers) && desc.Span.Contains(frontiers[i].key); i++ {
-		from := max(frontiers[i].done, floor)
-		if oldest != 0 && from >= oldest {
+		from := max(frontiers[i].done, floor, 1)
+		if slowest.done != 0 && from >= slowest.done {
 			continue
 		}
 		if keep, err := r.keepsFor(frontiers[i].span, frontiers[i].done, floor); err != nil {
-			return 0, err
+			return slowest, err
 		} else if keep {
-			oldest = from
+			slowest = keyFrontier{done: from, job: frontiers[i].job}
 		}
 	}
-	return oldest, nil
+	return slowest, nil
 }
 
 // oldestWanted returns the oldest timestamp at which somebody may still read the range, even if this replica does not have its
@@ -127,6 +162,7 @@ type keyFrontier struct {
 	key  []byte
 	done hlc.Timestamp
 	span keys.Span // of a piece with that timestamp
+	job  string    // the id
 }
 
 // frontiers reads the frontiers in a span, in key order.
@@ -138,7 +174,8 @@ func (s *Store) frontiers(span keys.Span) (out []keyFrontier, failed error) {
 		var f frontier.Frontier
 		if f, failed = jobeval.FrontierOf(r); f != nil {
 			oldest := slices.MinFunc(f, func(a, b frontier.Piece) int { return cmp.Compare(a.Done, b.Done) })
-			out = append(out, keyFrontier{r.Key, oldest.Done, oldest.Span})
+			job, _, _ := strings.CutLast(string(r.ID), "@") // see api.JobName
+			out = append(out, keyFrontier{r.Key, oldest.Done, oldest.Span, job})
 		}
 		return failed == nil
 	})
@@ -146,7 +183,7 @@ func (s *Store) frontiers(span keys.Span) (out []keyFrontier, failed error) {
 }
 
 // keepsFor reports whether history is to be kept for a job with a frontier. It is not if the job is at rest (rule Y5), or has
-// lost changes already. A frontier below floor may be one that was at rest until a moment ago.
+// lost changes already. A frontier below the history that the store has kept may be one that was at rest until a moment ago.
 func (r *Replica) keepsFor(span keys.Span, done, floor hlc.Timestamp) (bool, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -154,7 +191,9 @@ func (r *Replica) keepsFor(span keys.Span, done, floor hlc.Timestamp) (bool, err
 	switch {
 	case s.gone || s.ingesting || done >= s.applied.TS:
 		return false, nil
-	case done >= floor || r.history.Oldest() >= floor: // the other replicas may have the changes, and must stay (rule C9)
+	case done >= max(floor, holds.KeptFrom()):
+		return true, nil
+	case r.history.Oldest() > max(done, floor): // the other replicas may have the changes, and must stay (rule C9)
 		return true, nil
 	}
 	oldest := holds.AcquireOldest()

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
@@ -272,11 +274,12 @@ func (c *testCluster) countRecords(id ids.RangeID, kind keyrecord.Kind) (count i
 	return count
 }
 
-// Rule Y4: every replica keeps what a job has yet to read, for Options.UnreadKept.
+// Rule Y4: every replica keeps what a job has yet to read, within Options.UnreadBudget, whose use outlasts a restart.
 //
 // *Breaks:* a trigger stands still for longer than the retention window, and the first of two overwrites is gone.
 func TestY4EveryReplicaKeepsUnreadChanges(t *testing.T) {
-	c := newTriggerCluster(t, 3, func(o *Options) { o.UnreadKept = time.Minute })
+	const budget = 1 << 20
+	c := newTriggerCluster(t, 3, func(o *Options) { o.UnreadBudget = func() int64 { return budget } })
 	f := c.follower(testRange, "job")
 	c.ok(testRange, put("k", "1"))
 	c.ok(testRange, put("k", "2"))
@@ -286,18 +289,28 @@ func TestY4EveryReplicaKeepsUnreadChanges(t *testing.T) {
 			c.tick(10)
 		}
 	}
+	fill := func(bytes int) {
+		for range 100 {
+			c.ok(testRange, put("y", strings.Repeat("v", bytes/100)))
+		}
+	}
+	pass(5)
+	fill(budget * 6 / 10)
 	pass(15)
 	c.node(3).crash(true)
 	c.node(3).start()
+	c.node(3).ConfirmHolds()
 	pass(30)
 	for _, n := range c.nodes {
+		require.InDelta(t, 0.6, n.UnreadUsage()[0].Fullness(), 0.05, "store %s", n.id)
 		if p := f.readOn(n); p.err() != nil || len(p.page().Changes) != 2 {
 			t.Errorf("store %s has the changes %v: %v", n.id, p.page(), p.err())
 		}
 	}
+	fill(budget * 6 / 10)
 	pass(int(feed.TailKept/time.Second) + 2) // until then the leaseholder has the entries in memory
 	for _, n := range c.nodes {
-		want[*api.TimestampUnavailableError](t, "after UnreadKept", f.readOn(n).err())
+		want[*api.TimestampUnavailableError](t, "beyond the budget", f.readOn(n).err())
 		if kept := n.holds.OldestKept(n.clock.Wall()); kept != 0 {
 			t.Errorf("store %s keeps %s for a job that has lost changes", n.id, kept)
 		}
@@ -310,7 +323,7 @@ func TestY4EveryReplicaKeepsUnreadChanges(t *testing.T) {
 
 // Rule Y4: only a range's own jobs keep its replicas from moving.
 //
-// *Breaks:* one paused trigger, or the progress in a replica that was removed, stops every move on its store for an hour.
+// *Breaks:* one paused trigger, or the progress in a replica that was removed, stops every move on its store.
 func TestY4UnreadChangesConcernTheirOwnRange(t *testing.T) {
 	c := newTriggerCluster(t, 1)
 	const other, child = testRange + 1, testRange + 2
@@ -326,12 +339,24 @@ func TestY4UnreadChangesConcernTheirOwnRange(t *testing.T) {
 	}
 }
 
+// Rule Y4: the budget shrinks to eight times the bytes in which one key has crowded the engine.
+//
+// *Breaks:* a trigger is paused on a large disk, and the versions of a busy key outgrow the engine's largest table.
+func TestY4ABusyKeyLimitsTheBudget(t *testing.T) {
+	c := newWideCluster(t)
+	require.EqualValues(t, 1<<30, c.n.unreadBudget())
+	require.True(t, c.hold(5, time.Minute))
+	c.engine.excess = c.n.holds.SeqAt(c.at[30])
+	c.write(4)
+	require.InEpsilon(t, 8*c.n.holds.WrittenSince(c.at[30]), c.n.unreadBudget(), 0.2)
+}
+
 // Rule Y5: one entry lets all jobs of an idle range rest, and closes its own timestamp. A rest needs no history.
 //
 // *Breaks:* each of two triggers keeps outdating the other's frontier. Or an entry that closes the range does. Or the next
 // change finds the trigger too far behind.
 func TestY5AnIdleRangeComesToRest(t *testing.T) {
-	c := newTriggerCluster(t, 1, func(o *Options) { o.UnreadKept = 30 * time.Second })
+	c := newTriggerCluster(t, 1)
 	one, other := c.follower(testRange, "one"), c.follower(testRange, "other")
 	c.ok(testRange, put("z", ""))
 	round := func() ids.Index {
@@ -350,7 +375,7 @@ func TestY5AnIdleRangeComesToRest(t *testing.T) {
 	}
 	c.busy(45)
 	c.ok(testRange, put("k", "1"))
-	c.busy(20) // the change is older than the retention window, and the frontier older than UnreadKept
+	c.busy(20) // the change is older than the retention window, and the frontier older than the store's history
 	one.catchUp()
 	c.wantIn(testRange, "k-log", "1")
 }

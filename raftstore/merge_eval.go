@@ -137,7 +137,7 @@ func (s *Store) atRest(st *replicaState) error {
 	}
 	frontiers, err := s.frontiers(st.desc.Span)
 	for _, f := range frontiers {
-		if max(f.done, now.Add(-s.opts.UnreadKept)) < st.lastWrite {
+		if max(f.done, s.holds.Floor()) < st.lastWrite {
 			return invalidArgument("range %d can't merge until its triggers and windows have handled its last write", id)
 		}
 	}

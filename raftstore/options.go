@@ -221,8 +221,9 @@ type Options struct {
 	Eraser *Eraser
 	// Retention is how far back a timestamp can be read at least; see Store.SetWindow. Default 10 minutes.
 	Retention time.Duration
-	// UnreadKept bounds how long changes are kept for a trigger or a window job that does not read them (rule Y4). Default 1 hour.
-	UnreadKept time.Duration
+	// UnreadBudget returns how many bytes the store may apply while it keeps changes that a reader has not read (rule
+	// Y4). It must not wait. Default: 1 GiB.
+	UnreadBudget func() int64
 	// Flow bounds the queues of all ranges together.
 	Flow FlowOptions
 }
@@ -273,7 +274,6 @@ func (o *Options) setDefaults() {
 	setDefault(&o.ReclaimKeys, 100_000)
 	setDefault(&o.Eraser, &Eraser{})
 	setDefault(&o.Retention, 10*time.Minute)
-	setDefault(&o.UnreadKept, time.Hour)
 	setDefault(&o.Logger, slog.New(slog.DiscardHandler))
 	if o.RaiseFormat == nil {
 		o.RaiseFormat = func(version.Number) error { return nil }
@@ -294,6 +294,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.Disks == nil {
 		o.Disks = roomyDisks{}
+	}
+	if o.UnreadBudget == nil {
+		o.UnreadBudget = func() int64 { return 1 << 30 }
 	}
 	if o.DiskNearlyFull == nil {
 		o.DiskNearlyFull = func() bool { return false }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -87,7 +88,13 @@ func (r *Replica) refuseHistoryLoss(build buildFunc, replaced ids.ReplicaID) bui
 // uses the later one of the replica's oldest readable timestamp and the start of the window.
 func (r *Replica) checkHistory(from, to *topology.Descriptor, replaced ids.ReplicaID) error {
 	s, own := r.snapshot(), r.oldestHere()
-	start := r.oldestWanted()
+	// The last survey of the frontiers may be older than this replica.
+	frontiers, err := r.store.frontiers(from.Span)
+	slowest, failed := r.slowestJob(frontiers)
+	if err := cmp.Or(err, failed); err != nil {
+		return r.store.failRead(err)
+	}
+	start := min(r.store.oldestWanted(), cmp.Or(slowest.done, hlc.Max))
 	kept := hlc.Max
 	lost := hlc.Max
 	victim := topology.Replica{}
@@ -110,6 +117,9 @@ func (r *Replica) checkHistory(from, to *topology.Descriptor, replaced ids.Repli
 	if kept <= lost {
 		return nil
 	}
+	if slowest.done != 0 && slowest.done < kept && kept != noHistory {
+		return &api.RetryError{Reason: fmt.Sprintf("only the replica on %s has the unread changes of the job %q", victim.Store, slowest.job)}
+	}
 	return &api.RetryError{Reason: r.store.historyRefusal(victim.Store, kept)}
 }
 
@@ -122,7 +132,9 @@ func (s *Store) historyRefusal(store ids.StoreID, kept hlc.Timestamp) string {
 		return reason // no replica that stays has told how far back it can be read
 	}
 	now, until := s.clock.Wall(), kept.Add(s.opts.Retention)
-	if held := s.holds.HeldBelow(kept); held > max(until, now) {
+	if held := s.holds.HeldBelow(kept); held == hlc.Max {
+		return reason + ", which a sink or a continuous backup needs"
+	} else if held > max(until, now) {
 		until, reason = held, reason+", which a hold needs"
 	}
 	layout := "15:04:05 UTC"

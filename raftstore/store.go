@@ -147,6 +147,8 @@ type Store struct {
 	byStore roster.Groups[ids.StoreID]
 	// damaged and unread have the replicas on which the field of that name is set.
 	damaged, unread roster.Set
+	// slowestJob is the name of the job with the oldest unread changes at the last survey, as a string.
+	slowestJob atomic.Value
 	// housekept and leftovers are the positions of housekeeping and of RemoveEnded among the replicas.
 	housekept, leftovers rotation
 
@@ -313,11 +315,12 @@ func (s *Store) housekeeping() {
 	s.dueQueues.sweeper.plan(s, visited)
 	if s.clock.Anchored() {
 		// NB: the time is read before the sequence, so the sequence includes everything that was applied by that time.
-		s.applier.run(func() { s.holds.Sample(s.clock.Wall(), s.applier.seq) })
+		s.applier.run(func() { s.holds.Sample(s.clock.Wall(), s.applier.seq, s.written()) })
 	}
 	discard := s.holds.Advance()
 	s.engine.SetDiscard(discard)
-	oldest := s.oldestKept() // the gaps of a wider window would be too many, so its readers do without them
+	// The gaps of a wider window or of a paused job would be too many, so their readers do without them.
+	oldest := max(s.oldestKept(), s.clock.Wall().Add(-time.Hour))
 	s.gaps.Merge(max(discard, s.holds.SeqAt(oldest)), oldest)
 	s.followWindow()
 	s.checkpointDue()

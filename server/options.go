@@ -189,8 +189,8 @@ type Options struct {
 	// loadSampling and loadMinBusy stand in for the constants in tests.
 	loadSampling uint32
 	loadMinBusy  time.Duration
-	// unreadKept and checkpointTicks stand in for the store's defaults in tests.
-	unreadKept      time.Duration
+	// unreadBudget and checkpointTicks stand in for the store's defaults in tests.
+	unreadBudget    int64
 	checkpointTicks int
 	// rangeSizes follows from MaxRangeBytes. Tests scale the default down.
 	rangeSizes rangesize.Policy

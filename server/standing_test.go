@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/health"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -51,7 +52,7 @@ func TestY4AGapPausesATrigger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newEventsTest(t, 1, func(o *Options) {
 			o.Retention = time.Second
-			o.unreadKept = time.Second
+			o.unreadBudget = 1
 			o.checkpointTicks = 1
 		})
 		from := map[string]client.FuncOption{"a": client.FromNow(), "b": client.FromExisting()}
@@ -81,6 +82,47 @@ func TestY4AGapPausesATrigger(t *testing.T) {
 		j, _, err := e.cluster.nodes()[0].jobs.Records.Job(e.ctx, "a")
 		require.NoError(t, err)
 		require.Zero(t, j.Restart)
+	})
+}
+
+// Rule Y4: the cluster is not healthy once a stopped reader has used a quarter of the budget. The reader loses its
+// changes only beyond the budget.
+func TestY4TheBudgetIsReportedEarly(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const budget = 1 << 20
+		e := newEventsTest(t, 1, func(o *Options) {
+			o.Retention = 2 * time.Second
+			o.unreadBudget = budget
+			o.checkpointTicks = 1
+		})
+		e.put("a/k", "")
+		position := client.BackupPosition{Name: "stopped", From: client.Timestamp(e.db.Token())}
+		require.NoError(t, e.db.AdvanceBackup(e.ctx, position, 0))
+		time.Sleep(2 * time.Second)
+		write := func(tenths int) (missing string, read error) {
+			for range tenths {
+				e.put("a/k", strings.Repeat("v", budget/10))
+				time.Sleep(4 * time.Second)
+			}
+			status, err := e.db.Status(e.ctx)
+			require.NoError(t, err)
+			nodes, err := e.db.Nodes(e.ctx)
+			require.NoError(t, err)
+			_, read = e.on.Get(e.ctx, []byte("a/k"), client.AtTimestamp(position.From))
+			return health.Missing(status, nodes), read
+		}
+
+		missing, read := write(2)
+		require.Empty(t, missing)
+		require.NoError(t, read)
+		for _, tenths := range []int{1, 6} {
+			missing, read = write(tenths)
+			require.Contains(t, missing, "unread changes")
+			require.NoError(t, read)
+		}
+		_, read = write(4)
+		require.ErrorAs(t, read, new(*client.TimestampUnavailableError))
 	})
 }
 

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"cmp"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/message"
@@ -48,6 +50,9 @@ func (n *node) answerForLost(req *locuspb.Request) *locuspb.Response {
 	}
 	return nil
 }
+
+// unreadBudget implements raftstore.Options.UnreadBudget.
+func (n *node) unreadBudget() int64 { return cmp.Or(n.o.unreadBudget, n.disk.State().UnreadBudget()) }
 
 // rangeEnd implements raftstore.Options.RangeEnd.
 func (n *node) rangeEnd(key []byte) []byte {

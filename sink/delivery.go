@@ -15,7 +15,7 @@ import (
 const (
 	firstPause   = 200 * time.Millisecond
 	longestPause = 30 * time.Second
-	// longestRetryAfter leaves a receiver several attempts in the hour for which a position is held.
+	// longestRetryAfter keeps a receiver from stopping the sink for long.
 	longestRetryAfter = 10 * time.Minute
 )
 

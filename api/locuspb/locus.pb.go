@@ -5405,6 +5405,7 @@ type AdvanceBackupRequest struct {
 	Restorable    uint64                 `protobuf:"varint,3,opt,name=restorable,proto3" json:"restorable,omitempty"`                   // the newest moment that can be restored; 0: none
 	DurationMs    int64                  `protobuf:"varint,4,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // from now; at most 24 h
 	Holder        *Holder                `protobuf:"bytes,5,opt,name=holder,proto3" json:"holder,omitempty"`
+	Lasting       bool                   `protobuf:"varint,6,opt,name=lasting,proto3" json:"lasting,omitempty"` // from cluster version 22, the position has no deadline, whatever duration_ms says
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5472,6 +5473,13 @@ func (x *AdvanceBackupRequest) GetHolder() *Holder {
 		return x.Holder
 	}
 	return nil
+}
+
+func (x *AdvanceBackupRequest) GetLasting() bool {
+	if x != nil {
+		return x.Lasting
+	}
+	return false
 }
 
 type AdvanceBackupResponse struct {
@@ -8309,7 +8317,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"restorable\x18\n" +
 	" \x01(\x04R\n" +
 	"restorableB\t\n" +
-	"\a_backup\"\xb3\x01\n" +
+	"\a_backup\"\xcd\x01\n" +
 	"\x14AdvanceBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x1e\n" +
@@ -8318,7 +8326,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"restorable\x12\x1f\n" +
 	"\vduration_ms\x18\x04 \x01(\x03R\n" +
 	"durationMs\x12(\n" +
-	"\x06holder\x18\x05 \x01(\v2\x10.locus.v1.HolderR\x06holder\"\x17\n" +
+	"\x06holder\x18\x05 \x01(\v2\x10.locus.v1.HolderR\x06holder\x12\x18\n" +
+	"\alasting\x18\x06 \x01(\bR\alasting\"\x17\n" +
 	"\x15AdvanceBackupResponse\"\xb5\x01\n" +
 	"\fBackupStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +

@@ -197,6 +197,7 @@ type SeqSample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Clock         uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
 	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Written       int64                  `protobuf:"varint,3,opt,name=written,proto3" json:"written,omitempty"` // bytes that the store had applied by then; only differences count
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +242,13 @@ func (x *SeqSample) GetClock() uint64 {
 func (x *SeqSample) GetSeq() uint64 {
 	if x != nil {
 		return x.Seq
+	}
+	return 0
+}
+
+func (x *SeqSample) GetWritten() int64 {
+	if x != nil {
+		return x.Written
 	}
 	return 0
 }
@@ -1248,10 +1256,11 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\adiscard\x18\x05 \x01(\x04R\adiscard\x12\x1b\n" +
 	"\tkept_from\x18\x06 \x01(\x04R\bkeptFrom\x12-\n" +
 	"\asamples\x18\a \x03(\v2\x13.locus.v1.SeqSampleR\asamples\x12!\n" +
-	"\fretention_ms\x18\b \x01(\x04R\vretentionMs\"3\n" +
+	"\fretention_ms\x18\b \x01(\x04R\vretentionMs\"M\n" +
 	"\tSeqSample\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xbd\x01\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
+	"\awritten\x18\x03 \x01(\x03R\awritten\"\xbd\x01\n" +
 	"\fAppliedIndex\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +

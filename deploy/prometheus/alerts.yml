@@ -192,13 +192,13 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "A trigger or a window job is {{ $value | humanizeDuration }} behind, and loses changes after an hour: locus job list"
+          summary: "A trigger or a window job is {{ $value | humanizeDuration }} behind: locus job list"
       - alert: LocusSinkBehind
         expr: max without (instance) (locus_sink_lag_seconds) > 600
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "A sink is {{ $value | humanizeDuration }} behind, and loses changes after an hour: locus job list"
+          summary: "A sink is {{ $value | humanizeDuration }} behind: locus job list"
       - alert: LocusBackupBehind
         # Raise the limit if "backup follow --once" runs from cron. The two minutes bridge a change of the placement driver.
         expr: max without (instance) (max_over_time(locus_driver_backup_age_seconds[2m])) > 600
@@ -216,7 +216,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} triggers, window jobs or sinks are paused, and lose changes after an hour: locus job list"
+          summary: "{{ $value }} triggers, window jobs or sinks are paused: locus job list"
       - alert: LocusTasksDead
         expr: sum without (instance) (locus_tasks_dead) > 0
         for: 5m
@@ -254,6 +254,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One in a hundred fsyncs on {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}: writes wait for them"
+      - alert: LocusUnreadChanges
+        expr: locus_limit_fullness{limit="bytes of unread changes"} >= 0.25
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Unread changes use {{ $value | humanizePercentage }} of their budget on {{ $labels.instance }}, and are lost beyond it: locus status"
       - alert: LocusLimitNearlyReached
         expr: locus_limit_fullness >= 0.8
         for: 5m

@@ -245,12 +245,12 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
-            exp_annotations: {summary: "A trigger or a window job is 15m 0s behind, and loses changes after an hour: locus job list"}
+            exp_annotations: {summary: "A trigger or a window job is 15m 0s behind: locus job list"}
       - alertname: LocusTriggerPaused
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
-            exp_annotations: {summary: "2 triggers, window jobs or sinks are paused, and lose changes after an hour: locus job list"}
+            exp_annotations: {summary: "2 triggers, window jobs or sinks are paused: locus job list"}
       - alertname: LocusTasksDead
         eval_time: 10m
         exp_alerts:
@@ -391,7 +391,7 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
-            exp_annotations: {summary: "A sink is 12m 0s behind, and loses changes after an hour: locus job list"}
+            exp_annotations: {summary: "A sink is 12m 0s behind: locus job list"}
       - alertname: LocusJobOrphaned
         eval_time: 5m
         exp_alerts:
@@ -431,9 +431,16 @@ tests:
     input_series:
       - {series: 'locus_limit_fullness{job="bad", instance="a", limit="quota bytes", object="shop"}', values: 0.9x10}
       - {series: 'locus_limit_fullness{job="well", instance="a", limit="holds"}', values: 1 1 0.5x8}
+      - {series: 'locus_limit_fullness{job="bad", instance="a", limit="bytes of unread changes"}', values: 0.3x10}
+      - {series: 'locus_limit_fullness{job="well", instance="a", limit="bytes of unread changes"}', values: 0.2x10}
       - {series: 'locus_nodes_cut_off{job="bad", instance="a"}', values: 1x10}
       - {series: 'locus_heartbeat_unanswered_seconds{job="well", instance="a"}', values: 0 40 0x8}
     alert_rule_test:
+      - alertname: LocusUnreadChanges
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a, limit: bytes of unread changes}
+            exp_annotations: {summary: "Unread changes use 30% of their budget on a, and are lost beyond it: locus status"}
       - alertname: LocusLimitNearlyReached
         eval_time: 5m
         exp_alerts:

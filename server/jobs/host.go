@@ -69,7 +69,7 @@ type record struct {
 type Counts struct {
 	Unfinished int64
 	Stuck      int64 // of these, those that an error has paused
-	NotReading int64 // paused triggers, window jobs and sinks: the changes that they have not read are kept for an hour
+	NotReading int64 // paused triggers, window jobs and sinks
 }
 
 func (c *Counts) add(j *locuspb.Job) { c.change(j, 1) }

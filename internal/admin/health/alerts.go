@@ -56,12 +56,14 @@ func Doubt(s client.Status, nodes []client.NodeInfo) client.Status {
 	return s
 }
 
-// exhaustedText names the limits at which all users are refused. It is empty if there are none.
+// exhaustedText names the limits at which all users are refused, or changes are going to be lost. It is empty if there are none.
 func exhaustedText(nodes []client.NodeInfo) string {
 	var out []string
 	for _, n := range alerting(nodes) {
 		for _, l := range n.Alerts.Limits {
-			if l.Object == "" && l.Used >= l.Max {
+			if l.Name == share.UnreadBytes {
+				out = append(out, "unread changes are using up their budget")
+			} else if l.Object == "" && l.Used >= l.Max {
 				out = append(out, "the limit of "+l.Name+" is reached")
 			} else if l.Name == share.HeldBytes {
 				out = append(out, "tasks and messages are waiting for room in "+l.Object)
@@ -98,6 +100,9 @@ func limits(nodes []client.NodeInfo) (lines []string) {
 		}
 		if l.Name == share.ReservedBytes {
 			line += `; it cannot split: give a large table a partition in the app's code and run "locus deploy", or empty a long queue`
+		}
+		if l.Name == share.UnreadBytes {
+			line += "; beyond that the oldest are lost: resume or cancel the job or the continuous backup that is behind"
 		}
 		if l.Name == share.Mappings {
 			line += "; a node stops at this limit, so raise the sysctl on its machine, which needs no restart"

@@ -48,8 +48,8 @@ func Jobs(s client.Status, jobs []client.JobStatus, keyspaces []client.KeyspaceI
 	add(keeping, `while these are held up, deleting frees no space in any keyspace: %s; "locus job show ID" says why; `+
 		`let them catch up, add disk space, or end them with "locus job cancel ID"`)
 	add(stuck, `paused by an error: %s; "locus job show ID" says why`)
-	add(unread, "paused: %s; changes that are not read within an hour are lost")
-	add(behind, `more than 10 minutes behind: %s; changes are lost after an hour, and "locus job show ID" says what it waits for`)
+	add(unread, "paused: %s; the nodes keep their unread changes")
+	add(behind, `more than 10 minutes behind: %s; "locus job show ID" says what it waits for`)
 	add(orphaned, "failed because their keyspace was replaced: %s; restart the process of a sink, and create other jobs again")
 	add(failed, `failed within the last 7 days: %s; "locus job show ID" says why`)
 	return warning("jobs", lines)

@@ -23,7 +23,7 @@ func TestJobs(t *testing.T) {
 	}
 	require.Equal(t, []Warning{{"jobs", []string{
 		`paused by an error: stuck; "locus job show ID" says why`,
-		"paused: a, b, c, d, e, and 2 more; changes that are not read within an hour are lost",
+		"paused: a, b, c, d, e, and 2 more; the nodes keep their unread changes",
 	}}}, Jobs(client.Status{}, jobs, nil))
 }
 

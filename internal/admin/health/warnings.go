@@ -43,7 +43,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 	out = append(out, warning("backup", backups(s))...)
 	out = append(out, warning("erasure", s.Erasure.Obstacles)...)
 	if s.Holds > 0 {
-		out = append(out, Warning{"holds", []string{fmt.Sprintf("%d, the oldest at %s (%s): what was overwritten since then is kept, for a backup, a sink or a long run; each ends by itself, an hour after it was last renewed",
+		out = append(out, Warning{"holds", []string{fmt.Sprintf("%d, the oldest at %s (%s): what was overwritten since then is kept, for a backup, a sink or a long run; \"locus activity --kind hold\" lists them",
 			s.Holds, s.OldestHold, s.OldestHold.Time().UTC().Format(time.RFC3339))}})
 	}
 	if todo := Upgrade(s.Upgrade, nodes); todo != "" && s.LocalView == nil {

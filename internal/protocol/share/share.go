@@ -167,6 +167,10 @@ const Backlog = "waiting tasks"
 // ReservedBytes is the Name of the limit on an app's reserved partition. It is reported from half of it.
 const ReservedBytes = "bytes of a reserved partition"
 
+// UnreadBytes is the Name of a store's budget for the changes that triggers, window jobs, sinks and continuous backups
+// have not read.
+const UnreadBytes = "bytes of unread changes"
+
 // Mappings is the Name of Linux's limit on the memory mappings of a node's process. It includes the name of the setting,
 // because logs, alerts and earlier clients show nothing else.
 const Mappings = "memory mappings (vm.max_map_count)"
@@ -181,4 +185,16 @@ func (u Usage) Fullness() float64 {
 		f = max(f, float64(u.TopUsed)/float64(max(1, u.TopMax)))
 	}
 	return f
+}
+
+// Reported says whether the limit is close enough to be reported. For unread changes that is early, because they are
+// lost at the limit.
+func (u Usage) Reported() bool {
+	switch u.Name {
+	case ReservedBytes:
+		return u.Used >= u.Max/2
+	case UnreadBytes:
+		return u.Used >= u.Max/4
+	}
+	return u.Fullness() >= NearlyFull
 }

@@ -2,7 +2,8 @@
 // and decides who may make, renew and release one.
 //
 // A hold applies to all live stores, because the ranges that a reader has not reached yet must keep their data too. It
-// has a deadline, because a client that crashes releases nothing.
+// has a deadline, because a client that crashes releases nothing. The positions of sinks and of continuous backups have
+// a budget of bytes instead (rule Y4).
 package holdtable
 
 import (
@@ -91,13 +92,13 @@ func (t *Table) Expired(now hlc.Timestamp) (ids []string) {
 // not modify the result.
 func (t *Table) Frontier() []*locuspb.Held {
 	if t.frontier == nil {
-		var last, lastFirm uint64 // a position may give way (rule C18), so it stands for no other hold
+		var last, lastFirm uint64 // a backup's or a sink's position may give way (rule Y4), so it stands for no firm hold
 		for _, h := range t.byTime {
 			if h.Deadline > last || h.Deadline > lastFirm && !h.Position {
 				t.frontier = append(t.frontier, &locuspb.Held{Timestamp: h.Timestamp, Deadline: h.Deadline, Yields: h.Position})
 			}
 			last = max(last, h.Deadline)
-			if !h.Position {
+			if !h.Position && hlc.Timestamp(h.Deadline) != hlc.Max {
 				lastFirm = max(lastFirm, h.Deadline)
 			}
 		}

@@ -61,6 +61,8 @@ type lineageEntry struct {
 type sample struct {
 	ts  hlc.Timestamp
 	seq ids.Seq
+	// written is the bytes that the store had applied, counted across restarts. Only Holds sets it.
+	written int64
 }
 
 const (

@@ -28,7 +28,7 @@ func (i Interval) Contains(seq ids.Seq) bool { return seq > i.Lo && seq <= i.Hi 
 // and never return less than they should.
 type Hold struct {
 	Timestamp hlc.Timestamp
-	Deadline  hlc.Timestamp // by this store's clock
+	Deadline  hlc.Timestamp // by this store's clock; hlc.Max: it is kept within the budget of Holds.LimitUnread
 	Yields    bool          // it keeps nothing below the timestamp of Holds.Yield
 }
 
@@ -63,6 +63,9 @@ type Holds struct {
 	mergeFloor hlc.Timestamp
 	// yieldTo is the argument of the last call of Yield.
 	yieldTo hlc.Timestamp
+	// floor is the result of LimitUnread, and writtenBefore the bytes that earlier processes have applied.
+	floor         hlc.Timestamp
+	writtenBefore int64
 }
 
 // NewHolds restores the state that a checkpoint names.
@@ -72,12 +75,14 @@ func NewHolds(cut *locuspb.Checkpoint, undone []Interval) *Holds {
 		keptFrom = hlc.Timestamp(cut.Clock) // the checkpoint's format may be one without this field
 	}
 	var restored []sample
+	var written int64
 	for _, s := range cut.Samples {
-		restored = append(restored, sample{ts: hlc.Timestamp(s.Clock), seq: ids.Seq(s.Seq)})
+		restored = append(restored, sample{ts: hlc.Timestamp(s.Clock), seq: ids.Seq(s.Seq), written: s.Written})
+		written = s.Written
 	}
 	return &Holds{
 		readers: make(map[ids.Seq]int), checkpoint: ids.Seq(cut.Seq), discard: discard, permitted: discard, keptFrom: keptFrom, undone: undone,
-		restored: restored,
+		restored: restored, writtenBefore: written,
 	}
 }
 
@@ -129,8 +134,8 @@ func (h *Holds) Release(seq ids.Seq) {
 	}
 }
 
-// Sample records that the store had applied everything up to seq at the time now.
-func (h *Holds) Sample(now hlc.Timestamp, seq ids.Seq) {
+// Sample records that the store had applied everything up to seq at the time now, and this process so many bytes.
+func (h *Holds) Sample(now hlc.Timestamp, seq ids.Seq, written int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if n := len(h.window); n > 0 && h.window[n-1].seq == seq {
@@ -139,7 +144,11 @@ func (h *Holds) Sample(now hlc.Timestamp, seq ids.Seq) {
 	if n := len(h.window); n > 0 && h.window[n-1].seq > seq {
 		invariant.Fail("a sample at sequence %d follows one at %d (C8)", seq, h.window[n-1].seq)
 	}
-	h.window = append(h.window, sample{ts: now, seq: seq})
+	h.window = append(h.window, sample{ts: now, seq: seq, written: h.writtenBefore + written})
+	if len(h.window) > maxWindow {
+		old, recent := h.window[:maxWindow/4], h.window[maxWindow/4:]
+		h.window = append(thin(old, time.Second), recent...)
+	}
 }
 
 // Discarded returns the discard sequence.
@@ -276,8 +285,8 @@ func (h *Holds) Active(now hlc.Timestamp) (n int, oldest hlc.Timestamp) {
 			continue
 		}
 		n++
-		if oldest == 0 || p.Timestamp < oldest {
-			oldest = p.Timestamp
+		if t := h.heldLocked(p); oldest == 0 || t < oldest {
+			oldest = t
 		}
 	}
 	return n, oldest
@@ -288,7 +297,7 @@ func (h *Holds) HeldBelow(t hlc.Timestamp) (until hlc.Timestamp) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, p := range h.clusterHolds {
-		if p.Timestamp < t {
+		if h.heldLocked(p) < t {
 			until = max(until, p.Deadline)
 		}
 	}
@@ -297,10 +306,10 @@ func (h *Holds) HeldBelow(t hlc.Timestamp) (until hlc.Timestamp) {
 
 func (h *Holds) oldestKeptLocked(now hlc.Timestamp) (oldest hlc.Timestamp) {
 	if h.unread != 0 {
-		oldest = max(h.unread, h.keptFrom)
+		oldest = max(h.unread, h.floor, h.keptFrom)
 	}
 	for _, p := range h.clusterHolds {
-		t := max(p.Timestamp, h.keptFrom)
+		t := max(h.heldLocked(p), h.keptFrom)
 		if p.Yields {
 			t = max(t, h.yieldTo)
 		}

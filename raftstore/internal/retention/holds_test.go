@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -16,7 +18,7 @@ func second(n int) hlc.Timestamp { return hlc.Timestamp(0).Add(time.Duration(n) 
 func sampled(seconds int) *Holds {
 	h := NewHolds(&locuspb.Checkpoint{}, nil)
 	for i := 1; i <= seconds; i++ {
-		h.Sample(second(i), ids.Seq(10*i))
+		h.Sample(second(i), ids.Seq(10*i), int64(100*i))
 	}
 	return h
 }
@@ -119,5 +121,19 @@ func TestSavedSamples(t *testing.T) {
 		if seq, _ := h.WindowStart(second(1080), 10*time.Minute, 0); seq != 4790 {
 			t.Fatalf("the window starts at %d", seq)
 		}
+	}
+}
+
+// Rule Y4: a reader that stays behind for weeks needs bounded memory, and the count of its bytes stays close.
+func TestY4SamplesAreBounded(t *testing.T) {
+	const seconds = 30 * 24 * 3600
+	h := NewHolds(&locuspb.Checkpoint{}, nil)
+	at := func(i int) hlc.Timestamp { return hlc.Timestamp(0).AddMillis(1000 * int64(i)) }
+	for i := 1; i <= seconds; i++ {
+		h.Sample(at(i), ids.Seq(i), int64(i))
+	}
+	require.LessOrEqual(t, len(h.window), maxWindow)
+	for _, i := range []int{1, seconds / 2, seconds - 24*3600} {
+		require.InEpsilon(t, seconds-i, h.WrittenSince(at(i)), 0.02)
 	}
 }

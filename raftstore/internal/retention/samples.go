@@ -16,6 +16,8 @@ const (
 	savedPerWindow = 20
 	// maxSaved bounds the saved samples when a hold keeps many windows.
 	maxSaved = 256
+	// maxWindow bounds the samples in memory, which take 3 MiB then. Those of the last day are never thinned.
+	maxWindow = 1 << 17
 )
 
 // SavedSamples returns the samples for a checkpoint: the last one of each period of the clock. The periods are the same
@@ -24,16 +26,20 @@ func (h *Holds) SavedSamples(retention time.Duration) []*locuspb.SeqSample {
 	h.mu.Lock()
 	all := slices.DeleteFunc(slices.Concat(h.restored, h.window), func(s sample) bool { return s.seq <= h.permitted })
 	h.mu.Unlock()
-	for period := max(retention/savedPerWindow, time.Millisecond); ; period *= 2 {
-		if all = lastOfEach(all, period); len(all) <= maxSaved {
-			break
-		}
-	}
+	all = thin(all, max(retention/savedPerWindow, time.Millisecond))
 	saved := make([]*locuspb.SeqSample, len(all))
 	for i, s := range all {
-		saved[i] = &locuspb.SeqSample{Clock: uint64(s.ts), Seq: uint64(s.seq)}
+		saved[i] = &locuspb.SeqSample{Clock: uint64(s.ts), Seq: uint64(s.seq), Written: s.written}
 	}
 	return saved
+}
+
+// thin applies lastOfEach, and doubles the period until at most maxSaved samples are left.
+func thin(samples []sample, period time.Duration) []sample {
+	for samples = lastOfEach(samples, period); len(samples) > maxSaved; samples = lastOfEach(samples, period) {
+		period *= 2
+	}
+	return samples
 }
 
 // lastOfEach keeps the last sample of each period, in place.

@@ -130,7 +130,7 @@ func TestWindowCommand(t *testing.T) {
 		locus(t, env, "backup", "create", repository)
 		locus(t, env, "restore", repository, "--resume-jobs", "--no-jobs").fails(t, "can't be combined")
 		locus(t, env, "restore", repository, "--replace").fails(t, "keyspace default has the window w: choose")
-		require.Contains(t, locus(t, env, "restore", repository, "--replace", "--pause-jobs").out, `paused: "locus job resume w" within an hour continues where it was`)
+		require.Contains(t, locus(t, env, "restore", repository, "--replace", "--pause-jobs").out, `paused: "locus job resume w" continues where it was`)
 		checked := locus(t, env, "status", "--wait", "--check")
 		require.Equal(t, 1, checked.code)
 		require.Contains(t, checked.out, `restored jobs wait for "locus job resume" or "locus job cancel" (w)`)

@@ -138,7 +138,8 @@ type Config struct {
 	Gateway   *gateway.Gateway
 	Ranges    gateway.Cluster
 	Holds     HoldService
-	PartBytes int // bytes of records in one part of a pipeline; 0: the default
+	ListHolds func() ([]*locuspb.Hold, error) // of the placement driver, if it runs here
+	PartBytes int                             // bytes of records in one part of a pipeline; 0: the default
 	// BroadcastBytes is that of pipeline.Options; 0: the default.
 	BroadcastBytes uint64
 }
@@ -218,6 +219,11 @@ func (h *Host) Run(ctx context.Context) {
 		for range retry.Pace(ctx, jobScan) {
 			h.worker.wakeRuns()
 			h.coordinators.CheckNodes()
+		}
+	})
+	h.worker.wg.Go(func() {
+		for range retry.Ticks(ctx, sinkHoldScan) {
+			h.releaseEndedSinks(ctx)
 		}
 	})
 	for range retry.Pace(ctx, jobScan) {

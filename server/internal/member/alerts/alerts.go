@@ -91,9 +91,7 @@ func (b *Board) Limits() (all []share.Usage) {
 // Report returns the alerts for a heartbeat, or nil if there are none. unanswered is the time since the last answer of
 // the placement driver, and unreachable are the live stores to which the node has no connection at present.
 func (b *Board) Report(unanswered time.Duration, unreachable []uint64, log *slog.Logger) *locuspb.NodeAlerts {
-	near := slices.DeleteFunc(b.Limits(), func(u share.Usage) bool {
-		return u.Fullness() < share.NearlyFull && (u.Name != share.ReservedBytes || u.Used < u.Max/2)
-	})
+	near := slices.DeleteFunc(b.Limits(), func(u share.Usage) bool { return !u.Reported() })
 	slices.SortStableFunc(near, func(x, y share.Usage) int { return cmp.Compare(y.Fullness(), x.Fullness()) })
 	b.mu.Lock()
 	defer b.mu.Unlock()

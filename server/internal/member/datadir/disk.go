@@ -72,6 +72,13 @@ type DiskState struct {
 	reserveUsed         bool   // the reserve is smaller than it should be: the disk is full
 }
 
+// UnreadBudget returns how much the store may write while it keeps unread changes: half of what it can still write
+// before it is nearly full. The minimum lets the readers that a full disk holds up keep their changes.
+func (s *DiskState) UnreadBudget() int64 {
+	const least = 64 << 20
+	return max(least, (int64(s.Available)-int64(s.Limit))/2)
+}
+
 // Reserve returns the store's reserve, sized by its disk.
 func (d *Dir) Reserve(capacity uint64) *vfs.Reserve {
 	return vfs.NewReserve(d.File(reserveFile), int64(min(mostReserved, capacity/reservedShare)))

@@ -177,6 +177,15 @@ func (h *DriverHost) Driver() (*placement.Driver, error) {
 	return h.mu.term.Driver, nil
 }
 
+// Holds returns the cluster's holds, if the driver runs here.
+func (h *DriverHost) Holds() ([]*locuspb.Hold, error) {
+	d, err := h.Driver()
+	if err != nil {
+		return nil, err
+	}
+	return d.Holds()
+}
+
 // Usage returns the use of the limits that the driver enforces, if the driver runs here.
 func (h *DriverHost) Usage() []share.Usage {
 	if d, err := h.Driver(); err == nil {

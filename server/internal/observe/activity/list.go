@@ -148,9 +148,13 @@ func (l *List) AddHolds(holds []*locuspb.Hold, now hlc.Timestamp) {
 	for _, h := range holds {
 		if o := l.owner(h.Holder); o != nil {
 			o.Holds++
+			deadline := h.Deadline
+			if hlc.Timestamp(deadline) == hlc.Max { // JSON has no such year
+				deadline = 0
+			}
 			l.add(&locuspb.Activity{
 				Id: api.ActivityHold + "-" + hex.EncodeToString(h.Id), Kind: api.ActivityHold, Owner: h.Holder, What: h.Owner, Detail: h.Name,
-				AgeMs: now.Sub(hlc.Timestamp(h.Created)).Milliseconds(), Timestamp: h.Timestamp, Deadline: h.Deadline,
+				AgeMs: now.Sub(hlc.Timestamp(h.Created)).Milliseconds(), Timestamp: h.Timestamp, Deadline: deadline,
 			})
 		}
 	}

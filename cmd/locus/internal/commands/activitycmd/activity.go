@@ -93,6 +93,9 @@ func describe(a client.Activity) string {
 	case client.ActivityConnection:
 		return fmt.Sprintf("%s to s%d, %s", what, a.Store, output.Quantity(a.Requests, "request"))
 	case client.ActivityHold:
+		if a.Until.IsZero() {
+			return fmt.Sprintf("%s, from %s", what, a.Holds.Format(time.RFC3339))
+		}
 		return fmt.Sprintf("%s, from %s until %s", what, a.Holds.Format(time.RFC3339), a.Until.Format(time.RFC3339))
 	}
 	return what

@@ -24,10 +24,10 @@ func backupFollow(env *cli.Env) *cobra.Command {
 "locus backup create".
 
 The command runs until it is stopped, and outlasts outages of the cluster and of the repository. It may be killed and started
-again, and a second one stands by. If none has run for longer than --hold, the moments in between are lost, and it begins
-again with a full backup. "locus status" shows the age of the newest restorable moment.
+again, and a second one stands by. Meanwhile the nodes keep the changes, within their budget for unread changes. After
+a gap it begins again with a full backup. "locus status" shows the age of the newest restorable moment.
 
-With --once it catches up, takes a full backup if one is due, and ends. Run that more often than --hold.`,
+With --once it catches up, takes a full backup if one is due, and ends.`,
 		Example: "  locus backup follow /mnt/backups/locus --init\n" +
 			"  locus backup follow s3://backups/locus --keep 7 --key-file backup.key\n" +
 			"  locus backup follow /mnt/backups/locus --keep 7 --once",
@@ -36,7 +36,7 @@ With --once it catches up, takes a full backup if one is due, and ends. Run that
 	chosen := flags.declare(c)
 	c.Flags().DurationVar(&o.Interval, "interval", 5*time.Second, "time between two segments of changes")
 	c.Flags().DurationVar(&o.FullEvery, "full-every", 24*time.Hour, "time between two full backups")
-	c.Flags().DurationVar(&o.Hold, "hold", time.Hour, "how long the cluster keeps its changes for a stopped backup, at most 24h")
+	c.Flags().DurationVar(&o.Hold, "hold", 0, "keep the changes for a stopped backup only this long, at most 24h; 0 means no time limit")
 	c.Flags().BoolVar(&o.Once, "once", false, "end when the backup has reached the present")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		o.Keyspaces = chosen()
@@ -47,8 +47,8 @@ With --once it catches up, takes a full backup if one is due, and ends. Run that
 		o.Keep, o.BytesPerSecond = flags.keep, int64(flags.rate*1e6)
 		o.Note = func(text string) { fmt.Fprintln(env.Err, time.Now().UTC().Format(time.RFC3339), text) }
 		repo, err := flags.check(c, args[0])
-		if o.Interval <= 0 || o.FullEvery <= 0 || o.Hold <= 0 {
-			err = errors.New("--interval, --full-every and --hold must be more than 0")
+		if o.Interval <= 0 || o.FullEvery <= 0 {
+			err = errors.New("--interval and --full-every must be more than 0")
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			err := backup.Follow(ctx, db, repo, o)

@@ -263,7 +263,7 @@ func jobText(j backup.RestoredJob) string {
 	case j.Continues && j.Kind == client.JobSchedule:
 		text += fmt.Sprintf(`paused: "locus job resume %s" continues it, with one run for all times that it has missed`, j.ID)
 	case j.Continues:
-		text += fmt.Sprintf(`paused: "locus job resume %s" within an hour continues %s`, j.ID, from)
+		text += fmt.Sprintf(`paused: "locus job resume %s" continues %s`, j.ID, from)
 	default:
 		text += "paused: " + fmt.Sprintf(resumeAdvice[j.Kind], j.ID)
 	}

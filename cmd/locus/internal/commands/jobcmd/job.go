@@ -375,7 +375,7 @@ func jobResume(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "resume ID", Short: "Resume a paused job from where it stopped",
 		Long: "Resume a paused job from where it stopped.\n\n" +
-			"The changes that a trigger, a window job or a sink has not read are kept for an hour. After that it needs --from-now or\n" +
+			"A trigger, a window job or a sink whose unread changes have exceeded the nodes' budget needs --from-now or\n" +
 			"--existing. A trigger or a window job applies these flags only in the ranges where changes were lost. A sink also needs\n" +
 			"one of them after its keyspace was replaced. For a job that has lost no changes, they are an error.",
 		Example: "  locus job resume users-v2\n  locus job resume users-v2 --version 3", Args: cli.ExactArgs(1),

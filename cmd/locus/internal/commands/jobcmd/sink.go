@@ -43,7 +43,7 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 			"response has a 2xx status; redirects are not followed. Each change arrives at least once. A receiver that ignores what\n" +
 			"is not newer than the last timestamp of the key gets each exactly once.\n\n" +
 			"The sink is the job NAME: \"locus job\" shows, pauses and cancels it. The cluster keeps its position, so the same command\n" +
-			"resumes from it, on any machine, within an hour. A second process stands by, and takes over if the first is unresponsive.\n" +
+			"resumes from it, on any machine. A second process stands by, and takes over if the first is unresponsive.\n" +
 			"Only the scheme and the host of the URL are stored or printed. Other users of a machine can read command lines: pass\n" +
 			"secrets with LOCUS_WEBHOOK_URL and --header-file.\n\n" +
 			"With --secret-file or LOCUS_WEBHOOK_SECRET, requests are signed as Standard Webhooks describes. Status 410 pauses the job.\n" +
@@ -53,8 +53,8 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 			"A batch ends at --batch changes or 512 KiB, and is split in half after status 400, 413 or 422. Retries back off from\n" +
 			"0.2 s to 30 s, or follow Retry-After for up to 10 minutes. HTTPS_PROXY and HTTP_PROXY apply, and a user name and\n" +
 			"password in the URL are sent with basic authentication.\n\n" +
-			"The keyspace, span, --where, scheme and host define the job; other flags can change between restarts. The position must\n" +
-			"be less than a day behind. While it is valid, the nodes retain overwritten versions in all keyspaces.",
+			"The keyspace, span, --where, scheme and host define the job; other flags can change between restarts. Until the job is\n" +
+			"canceled, the nodes retain the versions that were overwritten after its position, in all keyspaces.",
 		Example: "  locus sink webhook crm -k users --url https://example.org/hook --header-file token.txt\n" +
 			"  locus sink webhook search -k products --prefix eu/ --existing --url http://127.0.0.1:8080/changes",
 		Args: cli.ExactArgs(1),
