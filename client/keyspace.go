@@ -174,10 +174,9 @@ const creation = 6
 // After an *AmbiguousError the keyspace may have been dropped. Check with Keyspaces before you retry, because the call
 // drops whichever keyspace has the name at that time.
 //
-// DropKeyspace does not wait for a node that the driver has not heard from for 5 s. While such a node is partitioned
-// from the driver and still leads ranges, other clients that have used the keyspace before can read it there, and
-// write to it; what they write will be deleted. Operations that are in progress when the drop begins may take effect
-// before it or fail.
+// Once it has succeeded, no node acknowledges a write to the keyspace. If unresponsive nodes have the majority of one of
+// its ranges, only the other nodes drop it, and the error is an *AmbiguousError that names them.
+// Operations that are in progress when the drop begins may take effect before it or fail.
 func (db *DB) DropKeyspace(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return &badNameError{name: name, why: err}

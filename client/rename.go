@@ -25,7 +25,8 @@ type RenameOptions struct {
 // renamed to the name that begins with "restored-" instead, and only the restore should do that, when it is complete.
 //
 // When it returns, every node that is in contact with the placement driver knows the new name, and none of them serves
-// a keyspace that was replaced; DropKeyspace says what happens on other nodes. Programs that use the replaced keyspace
+// a keyspace that was replaced. No other node acknowledges a write to it: while unresponsive nodes have the majority
+// of one of its ranges, the call fails, and changes nothing. Programs that use the replaced keyspace
 // go on with the one that has its name, and keep their distributed locks (see ReplaceKeyspaces). A failed call can be
 // repeated: it succeeds if an earlier one has renamed the keyspace.
 //

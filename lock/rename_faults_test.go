@@ -24,8 +24,8 @@ import (
 	"github.com/locuskv/locus/server"
 )
 
-// A restore is often needed because ranges are lost. It must succeed then, say what it could not do, and not cost the
-// holders in other keyspaces their leases.
+// A restore is often needed because ranges are lost. It is refused while their node may only be cut off (rule L50), and
+// succeeds after a drop. It must not cost the holders in other keyspaces their leases.
 func TestRestoreOverUnavailableLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := locustest.New(t, locustest.Nodes(3)), t.Context()
@@ -44,9 +44,11 @@ func TestRestoreOverUnavailableLocks(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		held := must(NewMutex(c.DB.Keyspace("locks"), "a", Options{}).Lock(ctx))
 		defer held.Unlock(ctx)
-		done := must(backup.Restore(ctx, c.DB, repo, "", backup.RestoreOptions{Keyspaces: []string{"single", "locks"}, Replace: true}))
-		require.Len(t, done.Omitted, 1)
-		require.Regexp(t, `"single".*stop any program that holds one`, done.Omitted[0].String())
+		options := backup.RestoreOptions{Keyspaces: []string{"single", "locks"}, Replace: true}
+		_, err := backup.Restore(ctx, c.DB, repo, "", options)
+		require.ErrorContains(t, err, "first drop the keyspace")
+		require.ErrorContains(t, c.DB.DropKeyspace(ctx, "single"), "decommission")
+		must(backup.Restore(ctx, c.DB, repo, "", options))
 		must(ks.Get(ctx, []byte("a")))
 		require.NoError(t, context.Cause(held.Context()))
 	})
@@ -192,7 +194,7 @@ func TestLateCopy(t *testing.T) {
 	})
 }
 
-// The node with the locks reaches the clients but not the placement driver, so it goes on serving the old keyspace.
+// The node with the locks reaches the clients but not the placement driver, so it would go on serving the old keyspace.
 func TestPartitionIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := locustest.New(t, locustest.Nodes(3)), t.Context()
@@ -205,7 +207,7 @@ func TestPartitionIsReported(t *testing.T) {
 		defer c.Heal()
 		time.Sleep(15 * time.Second)
 		replaced, err := c.DB.ReplaceKeyspaces(ctx, client.Rename{From: from, To: "k", Options: replace})
-		require.NoError(t, err)
+		require.ErrorContains(t, err, "can still accept writes")
 		require.ErrorContains(t, replaced[0].LocksLost, "cut off from the placement driver")
 	})
 }

@@ -31,16 +31,13 @@ func (d *Driver) CreateKeyspace(req *locuspb.CreateKeyspaceRequest, done func(*l
 }
 
 // DropKeyspace frees the name at once, and calls done when every node that the driver hears from knows of the drop.
-// From then on none of them serves the keyspace or resolves the name to its id. The data is deleted in steps. If this
-// driver's term ends first, the next driver continues. The error for an unknown name is *api.KeyspaceNotFoundError.
+// From then on none of them serves the keyspace or resolves the name to its id, and no other node acknowledges a write
+// to it (rule L50). The data is deleted in steps. If this driver's term ends first, the next driver continues. The error
+// for an unknown name is *api.KeyspaceNotFoundError.
 //
 // A request with an id can be repeated: it drops only the keyspace with this id, and succeeds if that has been dropped
 // already. Another one may have got the name since, for example from a restore. A repeated request without an id waits
 // for the same drop only while nodes are still being told of it.
-//
-// The driver does not wait for a node that has been silent for Options.SuspectAfter. If that node is only cut off from
-// the driver and still leads ranges, it serves the dropped keyspace to clients that know its id, and acknowledges
-// writes that will be deleted, until it hears from the driver again or its ranges have other leaseholders.
 func (d *Driver) DropKeyspace(req *locuspb.DropKeyspaceRequest, done func(error)) {
 	d.step(func(c *core) { c.drop(req, done) })
 }
@@ -280,7 +277,7 @@ func (d *core) drop(req *locuspb.DropKeyspaceRequest, done func(error)) {
 				free()
 				d.commitDrop(gone)
 			}
-			d.awaitVersion(done)
+			d.awaitFence([]uint32{cmp.Or(gone.GetId(), req.GetId())}, done)
 		},
 		done: func(err error) {
 			if err != nil {

@@ -371,12 +371,10 @@ func TestDropWhileCreating(t *testing.T) {
 	var created, dropped error
 	o.CreateKeyspace(&locuspb.CreateKeyspaceRequest{Name: "a"}, func(_ *locuspb.Keyspace, e error) { created = e })
 	o.DropKeyspace(&locuspb.DropKeyspaceRequest{Name: "a"}, func(e error) { dropped = e })
-	o.now += o.core.o.SuspectAfter // the store does not report, and is ignored
+	o.now += o.core.o.SuspectAfter // the only store does not report, so the drop can't be confirmed (rule L50)
 	o.Tick()
 	wantError[*api.KeyspaceNotFoundError](t, created)
-	if dropped != nil {
-		t.Error(dropped)
-	}
+	wantError[*api.AmbiguousError](t, dropped)
 }
 
 func TestSplitRange(t *testing.T) {

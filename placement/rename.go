@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -17,7 +18,7 @@ import (
 // is filling can only be renamed to keys.RestoredName, which marks it as complete.
 //
 // If the request has the id of the keyspace that has the new name, that one is dropped in the same write, also if it is
-// "default": there is no moment without a keyspace of that name. If the name belongs to another keyspace, the error is
+// "default": there is no moment without a keyspace of that name (see rule L50). If the name belongs to another keyspace, the error is
 // *api.KeyspaceExistsError. So a restore that was interrupted for long can't drop what another one has put in place.
 //
 // The renames in req.Together take effect in the same write, or none does (rule O18).
@@ -68,7 +69,7 @@ func (d *core) changeNames(all []*locuspb.RenameKeyspaceRequest, done func(error
 					d.cl.version++
 				}
 			}
-			d.awaitVersion(done)
+			d.awaitFence(lists.Map(all, (*locuspb.RenameKeyspaceRequest).GetReplace), done)
 		},
 		done: func(err error) {
 			if err != nil {
@@ -94,7 +95,7 @@ func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest, all []*locuspb.
 	case to != nil:
 		gone = d.droppedKeyspace(to)
 	}
-	if err := cmp.Or(d.checkLockPause(req, to), d.checkRenameProtection(req, all)); err != nil {
+	if err := cmp.Or(d.checkLockPause(req, to), d.checkRenameProtection(req, all), d.checkReplaceable(to)); err != nil {
 		return nil, nil, err
 	}
 	renamed = proto.CloneOf(from)

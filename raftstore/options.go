@@ -213,6 +213,8 @@ type Options struct {
 	// Dormant reports whether the tasks, messages and windows of a keyspace have to wait (rule Q7). It must not wait.
 	// Default: none has to.
 	Dormant func(ids.KeyspaceID) bool
+	// Dropped reports whether a keyspace is known to have been dropped (rule L50). It must not wait. Default: none is.
+	Dropped func(ids.KeyspaceID) bool
 	// ReclaimKeys is the least number of deleted keys for which the store makes the engine rewrite its files, after the
 	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
 	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.

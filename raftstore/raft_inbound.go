@@ -89,6 +89,9 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 			continue
 		}
 		s.checkSender(r, env)
+		if env.DroppedKeyspace != 0 {
+			r.dropped.Store(env.DroppedKeyspace)
+		}
 		if env.Oldest != 0 {
 			r.update(func(st *replicaState) { st.noteOldest(env) })
 		}

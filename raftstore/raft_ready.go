@@ -544,6 +544,8 @@ func (r *Replica) envelope(s *replicaState, m *raftpb.Message, to ids.StoreID) *
 			if m.GetType() == raftpb.MsgHeartbeat {
 				e.Measured, e.Replicated = s.measuredToProto(), uint64(r.replicatedIndex(s))
 			}
+		case raftpb.MsgAppResp:
+			e.DroppedKeyspace = r.store.droppedKeyspace(s.desc.Span.Start)
 		case raftpb.MsgHeartbeatResp:
 			e.Oldest = uint64(r.oldestHere())
 		}

@@ -49,16 +49,20 @@ type attached struct {
 // DoWith is Do with options.
 func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
 	tl := o.Timeline
+	r, err := s.replicaFor(req)
+	if err == nil {
+		err = r.refuseDropped(req)
+	}
+	if err != nil {
+		done(&locuspb.Response{Id: req.Id, Error: api.ToProto(err)})
+		return
+	}
 	reply := func(resp *locuspb.Response) {
+		resp = r.unlessDropped(req, resp)
 		resp.Id = req.Id
 		done(resp)
 	}
 	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
-	r, err := s.replicaFor(req)
-	if err != nil {
-		fail(err)
-		return
-	}
 	if o.Rider != nil {
 		r.admitWithRider(req, o.Rider, tl, reply)
 		return

@@ -185,6 +185,11 @@ func (c *testCluster) loseKeyspace(ctx context.Context, db *client.DB, before fu
 	return solo, store
 }
 
+// dropLost drops the keyspace of loseKeyspace. The command fails, because the node may only be cut off (rule L50).
+func dropLost(ctx context.Context, t *testing.T, db *client.DB) {
+	require.ErrorContains(t, db.DropKeyspace(ctx, "solo"), "can still accept writes")
+}
+
 // The only replica of a keyspace is lost, and the keyspace is dropped. Its range will never answer again, and must not keep
 // snapshots, and with them backups, from being made.
 func TestSnapshotBesideALostKeyspace(t *testing.T) {
@@ -200,7 +205,7 @@ func TestSnapshotBesideALostKeyspace(t *testing.T) {
 			written, err = openClient(t, c.nodes()).Keyspace("default").Put(ctx, []byte("k"), []byte("v"))
 			require.NoError(t, err)
 		})
-		require.NoError(t, db.DropKeyspace(ctx, "solo"))
+		dropLost(ctx, t, db)
 		s, err := db.Snapshot(ctx, client.Hold(time.Minute))
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, s.Timestamp(), written)
@@ -248,7 +253,7 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 				Key: key, Id: make([]byte, 18), Age: []byte{1}, Anchor: solo.Encode(k), Clock: uint64(c.nodes()[0].clock.Now()), Writes: [][]byte{key},
 			}}}).GetLock().GetGranted() != 0
 		})
-		require.NoError(t, db.DropKeyspace(ctx, "solo"))
+		dropLost(ctx, t, db)
 		eventually(t, "a get and a put that name the lock", func() bool {
 			errs := make(chan error, 2)
 			short, cancel := context.WithTimeout(ctx, 4*time.Second)

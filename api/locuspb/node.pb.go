@@ -128,9 +128,12 @@ type RaftEnvelope struct {
 	// unheard, with range_id 0, lists stores whose liveness messages the sender has missed.
 	Unheard []uint64 `protobuf:"varint,19,rep,packed,name=unheard,proto3" json:"unheard,omitempty"`
 	// liveness_ms comes with the probes of a store that probes its peers in turn: the next one follows within this time.
-	LivenessMs    uint64 `protobuf:"varint,20,opt,name=liveness_ms,json=livenessMs,proto3" json:"liveness_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LivenessMs uint64 `protobuf:"varint,20,opt,name=liveness_ms,json=livenessMs,proto3" json:"liveness_ms,omitempty"`
+	// dropped_keyspace is set with the response to an append if the sender knows that the range's keyspace, which has this
+	// id, was dropped (rule L50).
+	DroppedKeyspace uint32 `protobuf:"varint,21,opt,name=dropped_keyspace,json=droppedKeyspace,proto3" json:"dropped_keyspace,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RaftEnvelope) Reset() {
@@ -299,6 +302,13 @@ func (x *RaftEnvelope) GetUnheard() []uint64 {
 func (x *RaftEnvelope) GetLivenessMs() uint64 {
 	if x != nil {
 		return x.LivenessMs
+	}
+	return 0
+}
+
+func (x *RaftEnvelope) GetDroppedKeyspace() uint32 {
+	if x != nil {
+		return x.DroppedKeyspace
 	}
 	return 0
 }
@@ -3619,7 +3629,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"from_store\x18\x02 \x01(\x04R\tfromStore\x12\x19\n" +
 	"\bto_store\x18\x03 \x01(\x04R\atoStore\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x124\n" +
-	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xf9\x04\n" +
+	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xa4\x05\n" +
 	"\fRaftEnvelope\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12!\n" +
 	"\ffrom_replica\x18\x02 \x01(\x04R\vfromReplica\x12\x1d\n" +
@@ -3647,7 +3657,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\rmerge_promise\x18\x12 \x01(\x04R\fmergePromise\x12\x18\n" +
 	"\aunheard\x18\x13 \x03(\x04R\aunheard\x12\x1f\n" +
 	"\vliveness_ms\x18\x14 \x01(\x04R\n" +
-	"livenessMs\"\xea\x01\n" +
+	"livenessMs\x12)\n" +
+	"\x10dropped_keyspace\x18\x15 \x01(\rR\x0fdroppedKeyspace\"\xea\x01\n" +
 	"\bMeasured\x12!\n" +
 	"\fbounds_epoch\x18\x01 \x01(\x04R\vboundsEpoch\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +

@@ -117,6 +117,13 @@ func (m *RaftEnvelope) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.DroppedKeyspace != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DroppedKeyspace))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.LivenessMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LivenessMs))
 		i--
@@ -511,6 +518,9 @@ func (m *RaftEnvelope) SizeVT() (n int) {
 	}
 	if m.LivenessMs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.LivenessMs))
+	}
+	if m.DroppedKeyspace != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.DroppedKeyspace))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1293,6 +1303,25 @@ func (m *RaftEnvelope) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.LivenessMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DroppedKeyspace", wireType)
+			}
+			m.DroppedKeyspace = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DroppedKeyspace |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -1,0 +1,65 @@
+//go:build integration
+
+package features
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+)
+
+// Rule L50: a transaction on the cut-off leaseholder of a replaced keyspace is not acknowledged, and once the links are
+// back, the same client writes to the replacement.
+func TestL50AReplacedKeyspaceCommitsNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFenceTest(t, 3)
+		f.cutOffLeaseholder()
+		require.NoError(t, f.replace())
+		_, err := f.writer.Transact(f.briefly(), func(tx *client.Tx) error {
+			tx.Put(f.stale.Key(f.key), []byte("lost"))
+			return nil
+		})
+		require.ErrorAs(t, err, new(*client.AmbiguousError))
+
+		f.Heal()
+		time.Sleep(failover)
+		require.NoError(t, f.write())
+		require.Equal(t, []string{string(f.key) + "=v"}, f.records(f.DB.Keyspace("data")))
+	})
+}
+
+// Rule L50: no follower can fence a node that is a majority by itself, so the commands fail.
+func TestL50ASilentMajorityFailsTheCommand(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFenceTest(t, 1)
+		f.Partition(f.leaseholder)
+		time.Sleep(failover)
+		require.ErrorContains(t, f.replace(), "can still accept writes")
+		require.NoError(t, f.write())
+		info, err := f.DB.Keyspace("data").Info(f.ctx)
+		require.NoError(t, err)
+		require.Equal(t, f.id, info.ID, "the refused replacement has changed nothing")
+
+		require.ErrorContains(t, f.DB.DropKeyspace(f.briefly(), "data"), "can still accept writes")
+		f.Heal()
+		time.Sleep(failover)
+		require.Error(t, f.write())
+	})
+}
+
+func TestL50ACrashedMinorityIsNotWaitedFor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFenceTest(t, 3)
+		f.driver.Crash()
+		time.Sleep(failover)
+		require.NoError(t, f.replace())
+		require.NoError(t, f.DB.DropKeyspace(f.briefly(), "data"))
+	})
+}

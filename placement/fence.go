@@ -1,0 +1,70 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
+)
+
+// awaitFence calls done once all nodes that the driver hears from know that some keyspaces were dropped. It fails with
+// an *api.AmbiguousError if other nodes can still accept writes to one of them.
+//
+// Rule L50: A drop succeeds only when every majority of the keyspace's ranges has a node that knows of it.
+// Such a node says so with each response to an append, and its leader then acknowledges no command. The driver
+// therefore needs neither a silent leaseholder nor a clock. A replacement is refused before it changes anything if the
+// silent nodes are a majority already. A plain drop takes effect and fails, because the nodes of a lost range can be
+// decommissioned only after the drop.
+//
+// Without it: a leaseholder is cut off from the driver while a restore replaces its keyspace. It goes on to acknowledge
+// writes, which are deleted with the old keyspace.
+//
+// Also enforced in raftstore/replica_dropped.go.
+//
+// Tests: in internal/suites/features, TestL50….
+func (d *core) awaitFence(dropped []uint32, done func(error)) {
+	version := d.mapVersion()
+	d.awaitVersion(d.then(done, func() {
+		stores, err := d.unfenced(dropped, func(n *node) bool { return n.mapVersion < version })
+		if stores != nil {
+			err = &api.AmbiguousError{Cause: &api.UnavailableError{Reason: fmt.Sprintf("the other nodes have dropped the "+
+				"keyspace, but the unresponsive nodes %v can still accept writes to it: reconnect or decommission them", stores)}}
+		}
+		d.effect(func() { done(err) })
+	}))
+}
+
+// checkReplaceable returns an error if silent nodes are a majority of one of a keyspace's ranges.
+func (d *core) checkReplaceable(ks *locuspb.Keyspace) error {
+	stores, err := d.unfenced([]uint32{ks.GetId()}, func(n *node) bool { return d.o.Now()-n.heard >= d.o.SuspectAfter })
+	if stores != nil {
+		return invalid("keyspace %q is not replaced, because the unresponsive nodes %v can still accept writes to it: "+
+			"reconnect them or, if they are lost, first drop the keyspace or see locus recover", ks.Name, stores)
+	}
+	return err
+}
+
+// unfenced returns the unaware nodes if they may be a majority of a range of the keyspaces, and nil otherwise. The id 0
+// stands for no keyspace.
+func (d *core) unfenced(keyspaces []uint32, unaware func(*node) bool) ([]ids.StoreID, error) {
+	stores := slices.DeleteFunc(slices.Clone(d.cl.storeIDs()), func(s ids.StoreID) bool { return !unaware(d.cl.nodes[s]) })
+	among := func(rep topology.Replica) bool { return slices.Contains(stores, rep.Store) }
+	for _, id := range keyspaces {
+		if id == 0 || len(stores) == 0 {
+			continue
+		}
+		for r := range d.cl.tile().walk(keys.KeyspaceSpan(ids.KeyspaceID(id))) {
+			switch {
+			case r.source == unknown && d.o.Now()-d.since < 2*d.o.SuspectAfter:
+				return nil, &api.UnavailableError{Reason: "the placement driver does not know the keyspace's ranges yet"}
+			case r.source == unknown || r.desc.Quorum(among):
+				return stores, nil
+			}
+		}
+	}
+	return nil, nil
+}
