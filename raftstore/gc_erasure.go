@@ -416,7 +416,7 @@ func (x *erasure) awaitDiscard() {
 		// The retention window or one of the cluster's holds still needs the versions.
 	case blocks(s.holds.OldestKept(now)):
 		obstacle = fmt.Sprintf(`the job %q keeps its unread changes: let it catch up, or end it with "locus job cancel"`,
-			s.slowestJob.Load())
+			s.budget.slowestJob.Load())
 	case s.checkpoints.requested.Load() == 0:
 		s.checkpoint(raftlog.Batch{}, nil) // only a checkpoint raises the discard sequence
 	}

@@ -26,9 +26,6 @@ import (
 // Tests: TestC18… here and in raftstore/engine; in server, TestRetention….
 type window struct {
 	option atomic.Int64 // a time.Duration; 0: the cluster has none
-	// crowdedFrom is the timestamp since which one key has got as many versions as the engine's tables should have, as of
-	// the last checkpoint; 0: none has.
-	crowdedFrom atomic.Uint64
 
 	// The ticker's last readings of Store.Window and of Store.affordedWindow.
 	wanted, afforded time.Duration
@@ -66,8 +63,8 @@ func (s *Store) collectedWindow(now hlc.Timestamp) time.Duration {
 			from = s.holds.TimeOf(upTo, now)
 		}
 	}
-	s.window.crowdedFrom.Store(uint64(from))
-	s.holds.LimitUnread(s.unreadBudget(), now.Add(-s.opts.Retention))
+	s.budget.crowdedFrom.Store(uint64(from))
+	s.holds.LimitUnread(s.budget.bytes(s), now.Add(-s.opts.Retention))
 
 	if s.opts.DiskNearlyFull() {
 		s.holds.Yield(now.Add(-s.opts.Retention))

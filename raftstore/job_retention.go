@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
@@ -27,8 +28,8 @@ const surveysPerWindow = 20
 // Rule Y4: Every replica retains unread changes, within a budget of bytes.
 // Each store reads the frontiers in its progress records 20 times per retention window, and retains newer versions. The
 // positions of sinks and of continuous backups are holds without a deadline. No time limits any of these readers. Beyond
-// the retention window, a store keeps as much history for them as it has applied within its last unreadBudget bytes,
-// and checkpoints save that count. It reports the use of the budget, so that "locus status --check" fails at a quarter.
+// the retention window, a store keeps their history until it has applied Options.UnreadBudget more bytes, and
+// checkpoints save that count. It reports the use of the budget, so that "locus status --check" fails at a quarter.
 //
 // Frontiers need no other node, so they work while the range has no quorum. A frontier acts as a hold (rule C9) for its
 // own range, and does not restrict the moves of other ranges. A leaseholder that was
@@ -69,17 +70,20 @@ func (s *Store) surveyFrontiersDue() {
 	})
 }
 
-// written returns about how many bytes this process has added to the engine.
-func (s *Store) written() int64 {
-	const appliedStateBytes = 128 // each entry leaves a version of its range's applied state
-	return int64(s.metrics.bytes.Load() + appliedStateBytes*s.metrics.applied.Load())
+// unreadBudget is what a store knows about its budget for unread changes.
+type unreadBudget struct {
+	// crowdedFrom is the timestamp since which one key has got as many versions as the engine's tables should have, as of
+	// the last checkpoint; 0: none has.
+	crowdedFrom atomic.Uint64
+	// slowestJob is the id of the job with the oldest unread changes at the last survey, as a string.
+	slowestJob atomic.Value
 }
 
-// unreadBudget returns Options.UnreadBudget, or less if the engine would get too many versions of one key within it.
-func (s *Store) unreadBudget() int64 {
+// bytes returns Options.UnreadBudget, or less if the engine would get too many versions of one key within it.
+func (b *unreadBudget) bytes(s *Store) int64 {
 	const crowding = 8 // times engine.Tuning.KeyBytes is 1 GiB, a quarter of what a table can have
 	budget := s.opts.UnreadBudget()
-	if from := hlc.Timestamp(s.window.crowdedFrom.Load()); from != 0 {
+	if from := hlc.Timestamp(b.crowdedFrom.Load()); from != 0 {
 		return min(budget, crowding*s.holds.WrittenSince(from))
 	}
 	return budget
@@ -92,7 +96,7 @@ func (s *Store) UnreadUsage() []share.Usage {
 	if oldest == 0 || now.Sub(oldest) < s.opts.Retention {
 		return nil
 	}
-	return []share.Usage{{Name: share.UnreadBytes, Used: s.holds.WrittenSince(oldest), Max: s.unreadBudget()}}
+	return []share.Usage{{Name: share.UnreadBytes, Used: s.holds.WrittenSince(oldest), Max: s.budget.bytes(s)}}
 }
 
 // oldestUnread returns the timestamp from which changes are to be kept for the jobs of this store's ranges; 0: none. It tells each
@@ -118,7 +122,7 @@ func (s *Store) oldestUnread() (oldest hlc.Timestamp, err error) {
 		s.unread.Put(r.id, true)
 		if oldest == 0 || own.done < oldest {
 			oldest = own.done
-			s.slowestJob.Store(own.job)
+			s.budget.slowestJob.Store(own.job)
 		}
 	}
 	return oldest, nil

@@ -344,11 +344,11 @@ func TestY4UnreadChangesConcernTheirOwnRange(t *testing.T) {
 // *Breaks:* a trigger is paused on a large disk, and the versions of a busy key outgrow the engine's largest table.
 func TestY4ABusyKeyLimitsTheBudget(t *testing.T) {
 	c := newWideCluster(t)
-	require.EqualValues(t, 1<<30, c.n.unreadBudget())
+	require.EqualValues(t, 1<<30, c.n.budget.bytes(c.n.Store))
 	require.True(t, c.hold(5, time.Minute))
 	c.engine.excess = c.n.holds.SeqAt(c.at[30])
 	c.write(4)
-	require.InEpsilon(t, 8*c.n.holds.WrittenSince(c.at[30]), c.n.unreadBudget(), 0.2)
+	require.InEpsilon(t, 8*c.n.holds.WrittenSince(c.at[30]), c.n.budget.bytes(c.n.Store), 0.2)
 }
 
 // Rule Y5: one entry lets all jobs of an idle range rest, and closes its own timestamp. A rest needs no history.

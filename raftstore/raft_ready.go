@@ -545,7 +545,7 @@ func (r *Replica) envelope(s *replicaState, m *raftpb.Message, to ids.StoreID) *
 				e.Measured, e.Replicated = s.measuredToProto(), uint64(r.replicatedIndex(s))
 			}
 		case raftpb.MsgAppResp:
-			e.DroppedKeyspace = r.store.droppedKeyspace(s.desc.Span.Start)
+			e.DroppedKeyspace = r.store.opts.droppedKeyspace(s.desc.Span.Start)
 		case raftpb.MsgHeartbeatResp:
 			e.Oldest = uint64(r.oldestHere())
 		}

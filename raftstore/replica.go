@@ -69,9 +69,8 @@ type Replica struct {
 	}
 	history *retention.History
 	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (job_retention.go).
-	unread atomic.Uint64
-	// dropped is the id of the range's keyspace, once a follower has reported it as dropped (replica_dropped.go).
-	dropped atomic.Uint32
+	unread  atomic.Uint64
+	dropped dropFence
 
 	// leaseWanted: a read has used the lease since it was last renewed.
 	leaseWanted atomic.Bool

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -9,20 +10,23 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 )
 
-// A leaseholder that is cut off from the placement driver learns from its followers that its keyspace was dropped (rule
-// L50). It notes that before Raft counts their responses, and so before it can acknowledge the entry that they confirm.
+// dropFence tells a leaseholder that is cut off from the placement driver that its keyspace was dropped (rule L50). A
+// follower's report is noted before Raft counts its response, and so before the entry that it confirms is acknowledged.
+type dropFence struct {
+	keyspace atomic.Uint32 // 0: no follower has reported a drop
+}
 
 // droppedKeyspace returns the id of the keyspace in which a range begins, if that was dropped. Otherwise it returns 0.
-func (s *Store) droppedKeyspace(start []byte) uint32 {
-	if id, ok := keys.KeyspaceOf(start); ok && s.opts.Dropped != nil && s.opts.Dropped(id) {
+func (o *Options) droppedKeyspace(start []byte) uint32 {
+	if id, ok := keys.KeyspaceOf(start); ok && o.Dropped != nil && o.Dropped(id) {
 		return uint32(id)
 	}
 	return 0
 }
 
-// refuseDropped returns an error for a request that writes to a keyspace which a follower has reported as dropped.
-func (r *Replica) refuseDropped(req *locuspb.Request) error {
-	dropped := r.dropped.Load()
+// check returns an error for a request that writes to a keyspace which a follower has reported as dropped.
+func (f *dropFence) check(req *locuspb.Request) error {
+	dropped := f.keyspace.Load()
 	if dropped == 0 {
 		return nil
 	}
@@ -34,10 +38,10 @@ func (r *Replica) refuseDropped(req *locuspb.Request) error {
 	return &api.KeyspaceNotFoundError{Name: fmt.Sprintf("#%d", id)}
 }
 
-// unlessDropped replaces a successful response with an error if refuseDropped refuses its request by now. A client can
+// filter replaces a successful response with an error if check refuses its request by now. A client can
 // repeat a write in a keyspace that has taken the name. Other commands may have had effects in further keyspaces.
-func (r *Replica) unlessDropped(req *locuspb.Request, resp *locuspb.Response) *locuspb.Response {
-	err := r.refuseDropped(req)
+func (f *dropFence) filter(req *locuspb.Request, resp *locuspb.Response) *locuspb.Response {
+	err := f.check(req)
 	if err == nil || resp.Error != nil {
 		return resp
 	}

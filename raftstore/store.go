@@ -147,8 +147,7 @@ type Store struct {
 	byStore roster.Groups[ids.StoreID]
 	// damaged and unread have the replicas on which the field of that name is set.
 	damaged, unread roster.Set
-	// slowestJob is the name of the job with the oldest unread changes at the last survey, as a string.
-	slowestJob atomic.Value
+	budget          unreadBudget
 	// housekept and leftovers are the positions of housekeeping and of RemoveEnded among the replicas.
 	housekept, leftovers rotation
 
@@ -315,7 +314,7 @@ func (s *Store) housekeeping() {
 	s.dueQueues.sweeper.plan(s, visited)
 	if s.clock.Anchored() {
 		// NB: the time is read before the sequence, so the sequence includes everything that was applied by that time.
-		s.applier.run(func() { s.holds.Sample(s.clock.Wall(), s.applier.seq, s.written()) })
+		s.applier.run(func() { s.holds.Sample(s.clock.Wall(), s.applier.seq, s.metrics.written()) })
 	}
 	discard := s.holds.Advance()
 	s.engine.SetDiscard(discard)

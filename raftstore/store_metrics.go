@@ -135,6 +135,12 @@ func (m *metrics) engineWrites(batches []engine.Batch) {
 	m.writesToEngine.Add(uint64(n))
 }
 
+// written returns about how many bytes this process has added to the engine.
+func (m *metrics) written() int64 {
+	const appliedStateBytes = 128 // each entry leaves a version of its range's applied state
+	return int64(m.bytes.Load() + appliedStateBytes*m.applied.Load())
+}
+
 func (m *metrics) apply(bytes int, refused bool) {
 	m.applied.Add(1)
 	m.bytes.Add(uint64(bytes))

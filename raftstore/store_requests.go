@@ -51,14 +51,14 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 	tl := o.Timeline
 	r, err := s.replicaFor(req)
 	if err == nil {
-		err = r.refuseDropped(req)
+		err = r.dropped.check(req)
 	}
 	if err != nil {
 		done(&locuspb.Response{Id: req.Id, Error: api.ToProto(err)})
 		return
 	}
 	reply := func(resp *locuspb.Response) {
-		resp = r.unlessDropped(req, resp)
+		resp = r.dropped.filter(req, resp)
 		resp.Id = req.Id
 		done(resp)
 	}
