@@ -153,7 +153,7 @@ func TestO22ALostKeyspaceDoesNotStopTheBackupAfterItsDrop(t *testing.T) {
 		time.Sleep(time.Minute) // the replicas spread
 		once(t, c.DB, r, FollowOptions{})
 		c.Nodes[2].Crash()
-		require.NoError(t, c.DB.DropKeyspace(ctx, "lost"))
+		require.ErrorContains(t, c.DB.DropKeyspace(ctx, "lost"), "can still accept writes")
 		putText(t, c.DB.Keyspace("other"), "k", "v")
 		var notes string
 		end := once(t, c.DB, r, FollowOptions{Note: func(text string) { notes += text }})

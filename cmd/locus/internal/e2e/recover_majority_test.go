@@ -51,7 +51,7 @@ func TestRecoverRangesWithoutAReplica(t *testing.T) {
 		}, 2*time.Minute, 100*time.Millisecond)
 		d.shows("no failure of a node, limited by keyspace single", "status")
 		nodes[victim-1].Crash()
-		d.ok("keyspace", "drop", "dropped")
+		locus(t, d.env, "keyspace", "drop", "dropped").fails(t, "can still accept writes")
 		require.NotEmpty(t, d.recover(strconv.Itoa(int(victim))).Ranges)
 		d.ok("put", "-k", "single", "a", "1")
 		require.Equal(t, "a\t1\n", d.ok("scan", "-k", "single"))
