@@ -103,6 +103,9 @@ func (e *env) fail(err error) {
 	if denied, ok := err.(*appbind.Denied); ok {
 		err = &api.PermissionError{Function: e.function, Reason: denied.Reason}
 	}
+	if aborted, ok := err.(*appbind.Aborted); ok {
+		err = e.misuse("%s", aborted.Reason)
+	}
 	if e.failed == nil {
 		e.failed = err
 	}

@@ -90,8 +90,14 @@ func (a *App) Function(name string) *Function {
 }
 
 // Migrates reports whether a function is a migration.
-func (a *App) Migrates(function string) bool {
-	return slices.ContainsFunc(a.Migrations, func(m Migration) bool { return m.Name == function })
+func (a *App) Migrates(function string) bool { return a.MigratedBy(function) != "" }
+
+// MigratedBy returns the name of a migration's table, or "" if the function is no migration.
+func (a *App) MigratedBy(function string) string {
+	if i := slices.IndexFunc(a.Migrations, func(m Migration) bool { return m.Name == function }); i >= 0 {
+		return a.Migrations[i].Table
+	}
+	return ""
 }
 
 // Confined reports whether the function can access only its partition, the app's queues, and what it shares.

@@ -16,7 +16,11 @@
 // the app, as in ":seats", and calls the app's keyspace "". One module can therefore serve several apps.
 package appfmt
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/locuskv/locus/tuple"
+)
 
 // The prefixes of the reserved partition and of its areas. They are packed tuples.
 const (
@@ -49,6 +53,9 @@ func Unprotected(key []byte) bool {
 // CancelMark returns the key that keeps a task from committing until a message has deleted both (rule Q12). home is the
 // task's key, and may be global.
 func CancelMark(home, task []byte) []byte { return []byte(string(home) + "\x19\x09" + string(task)) }
+
+// MoveMark returns the key which says that a migration has moved a row from one table to another.
+func MoveMark(from, to string) []byte { return append([]byte(Deploys), tuple.MustPack(4, from, to)...) }
 
 // NoCancels is a key of a run's context. It says that the cluster may have a node that ignores the IDs of later calls, so
 // that a cancellation would not find their tasks.

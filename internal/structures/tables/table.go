@@ -23,9 +23,9 @@ type Table struct {
 	mapping  *Mapping // nil if the handle treats records only as JSON
 	ttl      time.Duration
 	verbatim bool
-	// keepsExpiry is set by KeepingExpiry.
-	keepsExpiry bool
-	indexed     func(records int64) // may be nil
+	// migration is set by InMigration.
+	migration *Migration
+	indexed   func(records int64) // may be nil
 }
 
 // Mapping maps the JSON records of a table to the record type of a Go program, and has the definition that the program

@@ -83,18 +83,14 @@ func (t *Table) Delete(tx txn.Tx, key []any) error {
 	if w.before == nil {
 		return &notFoundError{t.name, w.records().logical(w.key)}
 	}
+	if err := t.migration.deleting(w); err != nil {
+		return err
+	}
 	undolog.Of(tx).Note(t.keyspace, w.key, w.before)
 	if err := remove(tx, t.keyspace, w.key); err != nil {
 		return err
 	}
 	return w.removeEntries(tx, w.rowAt(w.key, w.before)) // the entries of a bad record stay until Repair
-}
-
-// KeepingExpiry returns a handle whose writes keep the expiry of a record that has one, unless the handle has a time to
-// live. A migration uses it, because converting a record must not change how long the record lives.
-func (t Table) KeepingExpiry() *Table {
-	t.keepsExpiry = true
-	return &t
 }
 
 // writer is one write of a record.
@@ -178,18 +174,16 @@ func (w *writer) finish(old, r *Row) error {
 	if err := w.checkSchema(old, r); err != nil {
 		return err
 	}
-	if w.keepsExpiry && w.ttl == 0 && w.before != nil {
-		expires, err := w.expiryOf(w.tx, w.key)
-		if err != nil {
-			return err
-		}
-		if !expires.IsZero() {
-			w.expiry = txn.Write{Expires: expires}
-		}
+	if err := w.migration.writing(w); err != nil {
+		return err
 	}
 	undolog.Of(w.tx).Note(w.keyspace, w.key, w.before)
-	if err := w.replace(w.tx, old, r, w.expiry); err != nil || w.missingCopy == nil || len(w.missingCopy) > maxKeyBytes {
+	if err := w.replace(w.tx, old, r, w.expiry); err != nil {
 		return err
+	}
+	w.migration.wrote(w)
+	if w.missingCopy == nil || len(w.missingCopy) > maxKeyBytes {
+		return nil
 	}
 	return w.storeCopy(w.tx, w.missingCopy, w.definition)
 }

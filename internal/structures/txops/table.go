@@ -22,8 +22,8 @@ func onTable(f func(txn.Tx, *tables.Table, *Op) (json.RawMessage, error)) func(t
 		if o.Verbatim {
 			t = t.Verbatim()
 		}
-		if o.KeepExpiry {
-			t = t.KeepingExpiry()
+		if o.Migration != nil {
+			t = t.InMigration(o.Migration)
 		}
 		if o.TTL == "" {
 			return f(tx, t, o)

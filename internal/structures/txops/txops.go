@@ -80,8 +80,8 @@ type Op struct {
 
 	// Verbatim runs the operation on tables.Table.Verbatim.
 	Verbatim bool `json:"-"`
-	// KeepExpiry runs it on tables.Table.KeepingExpiry.
-	KeepExpiry bool `json:"-"`
+	// Migration runs it on tables.Table.InMigration.
+	Migration *tables.Migration `json:"-"`
 	// Sealer seals the cursors of table.list, unless it is nil.
 	Sealer tables.Sealer `json:"-"`
 }

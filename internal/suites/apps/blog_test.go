@@ -154,3 +154,20 @@ func TestAMigrationKeepsTheExpiryOfRows(t *testing.T) {
 		})
 	}
 }
+
+// A row from before the table's ttl began to expire when a migration changed it.
+func TestAMigrationKeepsARowPermanent(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		b := blog{t, c.DB}
+		b.deploy(version{})
+		b.load(2, "")
+		b.deploy(version{fields: "name:string?", table: `, "ttl": "1m"`, functions: "fill",
+			fill: `[{"op": "table.put", "table": ":posts", "record": {"id": 1}},
+				{"op": "table.update", "table": ":posts", "key": [2], "set": {"name": "updated"}}]`})
+
+		time.Sleep(2 * time.Minute)
+		count, err := call(t, c.DB, "blog:do", `{"ops": [{"op": "table.count", "table": ":posts"}]}`)
+		require.NoError(t, err)
+		require.Equal(t, "[2]", count)
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/internal/structures/undolog"
+	"github.com/locuskv/locus/txn"
 )
 
 // Do is op.Run with relative names, and with the operations on later calls. tx is the transaction that Begin got, or
@@ -41,10 +42,17 @@ func (t *queueTx) AppQueues() (app string, queues []string, reserved bool) {
 func (r *Run) onTable(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) {
 	op.Table = appfmt.Resolve(r.b.app, op.Table)
 	op.Verbatim = true
-	op.KeepExpiry = r.b.migration
+	op.Migration = r.migration
 	app, name, _ := appfmt.Split(op.Table)
 	if app != r.b.app {
 		return nil, denied("the table %.130q is not in its app; give the table a definition in the app's code", op.Table)
+	}
+	if r.migration != nil {
+		result, err := op.Run(tx)
+		if err == nil {
+			err = r.settle(tx)
+		}
+		return result, err
 	}
 	if r.b.reaches(name) {
 		return op.Run(tx)
@@ -61,6 +69,31 @@ func (r *Run) onTable(tx fulltx.Wrapped, op *txops.Op) (json.RawMessage, error) 
 			"duplicate %s in the unique index %q of %s", refusal.Values, refusal.Index, op.Table)
 	}
 	return result, cmp.Or(confined.denial, err)
+}
+
+// settle completes the move of a migration's row. It marks the tables to which the row has moved, so that a deploy can
+// refuse code that would not find it there.
+func (r *Run) settle(tx fulltx.Wrapped) error {
+	targets, err := r.migration.Settle(tx)
+	if refusal, ok := txops.Refuse(err).(*txops.Refusal); ok {
+		return &Aborted{refusal.Message}
+	}
+	if err != nil {
+		return err
+	}
+
+	for _, target := range targets {
+		_, name, _ := appfmt.Split(target)
+		mark := txn.Write{Keyspace: r.b.app, Key: appfmt.MoveMark(r.b.migrated, name), Value: []byte{}, ByTable: true}
+		_, marked, err := tx.Get(mark.Keyspace, mark.Key)
+		if err == nil && !marked {
+			err = tx.Write(mark)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // confinedTx is the transaction of one operation on a table that a confined function does not share. It checks keys, and
