@@ -22,13 +22,19 @@ func KeepUnknown[T any](stored []byte, decoded any, updated []byte) []byte {
 	}
 
 	// An UnmarshalJSON method may read fields that are never written, such as former names. Such a field must not undo
-	// the update, so use the merged record only if the program reads it as the updated one.
-	if record := new(T); exactjson.Unmarshal(merged, record) == nil {
-		if again, err := json.Marshal(record); err == nil && bytes.Equal(again, updated) {
-			return merged
-		}
+	// the update, so use the merged record only if the program reads it as it reads the updated one.
+	if bytes.Equal(reading[T](merged), reading[T](updated)) {
+		return merged
 	}
 	return updated
+}
+
+// reading returns what T sees of a record, or nil if it cannot decode the record.
+func reading[T any](record []byte) (seen []byte) {
+	if decoded := new(T); exactjson.Unmarshal(record, decoded) == nil {
+		seen, _ = json.Marshal(decoded)
+	}
+	return seen
 }
 
 type object = map[string]json.RawMessage

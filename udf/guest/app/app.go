@@ -129,35 +129,6 @@ func Schedule(name, cron string, f func(context.Context, txn.Tx) error) {
 	guest.Procedure(name, func(ctx context.Context, tx txn.Tx, _ any) (any, error) { return nil, f(ctx, tx) })
 }
 
-// Migration registers a procedure that a deploy runs once for each row of a table. Old is any type into which the
-// stored JSON decodes, so it can have fields that T has lost. f changes the row with the methods of the table.
-// Migrations run in the order of their registration. The cluster records their names, and does not run them again.
-func Migration[T, Old any](name string, on Table[T], f func(context.Context, txn.Tx, Old) error) {
-	functions[name] = function{Options: Options{Internal: true}}
-	declared["migrations"] = append(declared["migrations"], map[string]string{"name": name, "table": on.name[1:]})
-	decode := coder.JSON[Old]().Decode
-
-	guest.Procedure(name, func(ctx context.Context, tx txn.Tx, _ any) (any, error) {
-		stored, found, err := tx.Get("", guest.CallInfo(ctx).Key)
-		if !found {
-			return nil, cmp.Or(err, errNoRow)
-		}
-		row, err := decode(stored)
-		if err != nil {
-			return nil, err
-		}
-
-		migrating = on.name
-		defer func() { migrating = "" }()
-		return nil, f(ctx, tx, row)
-	})
-}
-
-// migrating is the name of the table whose migration is being called. A guest makes one call at a time.
-var migrating string
-
-var errNoRow = errors.New("a migration cannot be called directly: a deploy runs it for each row")
-
 // Later schedules a call of one of the app's procedures, which runs exactly once, when the delay has passed after the
 // commit. A procedure can schedule itself.
 func Later(tx txn.Tx, procedure string, argument any, delay time.Duration) error {

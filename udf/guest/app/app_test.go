@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/testutil/appguest"
 	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/locustest"
@@ -50,7 +51,7 @@ func TestDefinition(t *testing.T) {
 	definition, err := wasm.Definition(t.Context(), goguest.Module(t, blogDir))
 	require.NoError(t, err)
 	assert.Contains(t, definition, `"fields":["id:integer","title:string","slug:string?","tags:string[]?","at:time?"]`)
-	assert.Contains(t, definition, `"migrations":[{"name":"leave","table":"posts"},{"name":"rename","table":"posts"}]`)
+	assert.Contains(t, definition, `"migrations":[{"name":"leave","table":"posts"},{"name":"tag","table":"posts"},`)
 
 	// Earlier nodes refuse unknown members.
 	definition, err = wasm.Definition(t.Context(), goguest.Module(t, "udf/guest/app/testdata/tickets"))
@@ -94,7 +95,18 @@ func TestIDs(t *testing.T) {
 	assert.Equal(t, `["now","kept"]`, b.step(".jobs", "mail"))
 }
 
-// TestMigration renames a field. A put that kept the fields that the struct lacks would leave the old one in the row.
+// A migration whose row type lacked a field moved the row without it.
+func TestAMoveDropsNoUnreadField(t *testing.T) {
+	b := openBlog(t)
+	b.step(".migrate", "move", `{"id":1,"title":"A"}`)
+	assert.Contains(t, b.step(".rows", "posts"), `"title":"A"`)
+
+	_, err := b.app.Step(t.Context(), ".migrate", "move", `{"id":2,"title":"","name":"old"}`)
+	assert.ErrorContains(t, err, `the move would drop the field "name"`)
+}
+
+// TestMigration runs two migrations in one deploy. The put of the first must keep the field that its row type lacks, and
+// that of the second must remove it, because that one has read and renamed it.
 func TestMigration(t *testing.T) {
 	ctx := t.Context()
 	db := locustest.New(t).DB
@@ -108,5 +120,9 @@ func TestMigration(t *testing.T) {
 	require.NoError(t, locustest.Deploy(ctx, db, "blog", goguest.Module(t, blogDir)))
 	rows, err := client.NewFunc[any, json.RawMessage]("all").Call(ctx, db.App("blog"), nil)
 	require.NoError(t, err)
-	assert.JSONEq(t, `[{"id":200,"title":"A","tags":null}]`, string(rows))
+	assert.JSONEq(t, `[{"id":200,"title":"A","tags":["old"]}]`, string(rows))
+
+	app, err := appclient.Describe(ctx, db, "blog")
+	require.NoError(t, err)
+	assert.Nil(t, app.Tables["posts"].Schema.Column("name"))
 }

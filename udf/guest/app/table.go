@@ -113,16 +113,13 @@ func (t Table[T]) GetManyBy(tx txn.Reader, index string, keys ...[]any) ([]*T, e
 
 // Insert adds a record whose primary key is not taken.
 func (t Table[T]) Insert(tx txn.Tx, record T) error {
-	return exec(operation{"op": "table.insert", "table": t.name, "record": &record, "ttl": t.ttl})
+	return t.add("table.insert", &record)
 }
 
 // Put adds or replaces a record. It keeps the stored fields that T lacks, because they may belong to later code that
-// was rolled back, or wait for a migration. Only in a migration of this table does it remove them.
+// was rolled back, or wait for a migration. In a migration of this table, it keeps those that the migration's own row
+// type lacks, and so removes the old fields that the migration has read.
 func (t Table[T]) Put(tx txn.Tx, record T) error {
-	if migrating == t.name {
-		return exec(operation{"op": "table.put", "table": t.name, "record": &record, "ttl": t.ttl})
-	}
-
 	text, err := coder.JSON[*T]().Encode(&record)
 	if err != nil {
 		return err
@@ -138,12 +135,32 @@ func (t Table[T]) Put(tx txn.Tx, record T) error {
 		key = append(key, value)
 	}
 
-	// Carry over the stored fields that T lacks. An error of the get is ignored, because the put reports it too.
+	// An error of the get is ignored, because the put reports it too.
 	stored, _ := do[json.RawMessage](operation{"op": "table.get", "table": t.name, "key": key})
-	if old, err := coder.JSON[*T]().Decode(stored); err == nil && old != nil {
-		text = rawjson.KeepUnknown[T](stored, old, text)
+	kept, ok := text, false
+	if migrating.table == t.name {
+		kept, ok = migrating.keep(stored, text)
 	}
-	return exec(operation{"op": "table.put", "table": t.name, "record": json.RawMessage(text), "ttl": t.ttl})
+	if !ok { // a row that is already converted may not fit the migration's row type
+		kept, _ = keepUnread[T](stored, text)
+	}
+	return t.add("table.put", json.RawMessage(kept))
+}
+
+// keepUnread returns an updated record with the stored fields that the type Read lacks, and whether Read fits the stored
+// record.
+func keepUnread[Read any](stored, updated []byte) (_ []byte, fits bool) {
+	old, err := coder.JSON[*Read]().Decode(stored)
+	if err != nil || old == nil {
+		return updated, false
+	}
+	return rawjson.KeepUnknown[Read](stored, old, updated), true
+}
+
+// add runs an insert or a put.
+func (t Table[T]) add(op string, record any) error {
+	migrating.copied = migrating.copied || migrating.table != t.name
+	return exec(operation{"op": op, "table": t.name, "record": record, "ttl": t.ttl})
 }
 
 // ReplaceFields gives some fields exactly these values. It returns the new record, or a *Refusal if there is none.

@@ -27,7 +27,8 @@ var (
 			{Name: "byTag", Fields: []string{"tags"}},
 		},
 	})
-	mail = app.NewQueue[string]("mail")
+	drafts = app.NewTable[Post]("drafts", app.Definition{Key: []string{"id"}, TTL: "per-record"})
+	mail   = app.NewQueue[string]("mail")
 )
 
 func init() {
@@ -61,6 +62,11 @@ func init() {
 
 	app.Migration("leave", posts, func(context.Context, txn.Tx, Post) error { return nil })
 
+	app.Migration("tag", posts, func(_ context.Context, tx txn.Tx, p Post) error {
+		p.Tags = []string{"old"}
+		return posts.Put(tx, p)
+	})
+
 	type oldPost struct {
 		Post
 		Name string `json:"name"`
@@ -68,6 +74,14 @@ func init() {
 	app.Migration("rename", posts, func(_ context.Context, tx txn.Tx, old oldPost) error {
 		old.Title = old.Name
 		return posts.Put(tx, old.Post)
+	})
+
+	app.Migration("move", drafts, func(_ context.Context, tx txn.Tx, p Post) error {
+		if err := posts.Insert(tx, p); err != nil {
+			return err
+		}
+		_, err := drafts.Delete(tx, p.ID)
+		return err
 	})
 }
 
