@@ -39,10 +39,10 @@ type Record struct {
 	// Held names the triggers and schedules that deploys have paused. A deploy resumes only these.
 	Held     []string `json:"held,omitempty"`
 	Counters []string `json:"counters,omitempty"` // the counters that were declared and have not been pruned
-	// History has the fingerprints of the app's definitions, each once. The last is that of the latest deploy.
-	History []string `json:"history,omitempty"`
-	// RollingBack says that the latest deploy is a rollback that has not finished.
-	RollingBack bool `json:"rolling_back,omitempty"`
+	// RemovedTriggers names the triggers that deploys have removed, and that no later code has declared.
+	RemovedTriggers []string `json:"removed_triggers,omitempty"`
+	// Departures has, for each migration that has left the code, a time before the code without it became active.
+	Departures map[string]client.Timestamp `json:"departures,omitempty"`
 }
 
 // Read returns the record of an app, or an error that wraps ErrNoApp.

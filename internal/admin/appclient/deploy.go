@@ -31,10 +31,10 @@ type Module struct {
 
 // Options are the options of Deploy.
 type Options struct {
-	DryRun   bool // only make the plan, and read the rows that it concerns
-	Prune    bool // remove what the code does not declare
-	Withdraw bool // remove the functions and indexes that the code does not declare, as a rollback does
-	// AllowUnmigrated activates the code although rows break its fields, if it has a migration for their table.
+	DryRun bool // only make the plan, and read the rows that it concerns
+	Prune  bool // also remove the tables, queues and counters that the code does not declare
+	// AllowUnmigrated activates the code although rows break its fields, if it has a migration for their table, and
+	// although one of its migrations has missed the rows that other code has written.
 	AllowUnmigrated bool
 
 	OnStep func(string) // is called before each step; it may be nil
@@ -46,10 +46,8 @@ type Options struct {
 // Plan describes a deploy in words for people. It has no steps if the app is up to date.
 type Plan struct {
 	Steps    []string `json:"steps"`
-	Unused   []string `json:"unused,omitempty"` // what the code does not declare, and Options.Prune would remove
+	Unused   []string `json:"unused,omitempty"` // the data that Options.Prune would remove
 	Warnings []string `json:"warnings,omitempty"`
-	// Rollback says that the app has had the definition of this code in an earlier deploy.
-	Rollback bool `json:"rollback,omitempty"`
 	// Findings and Obstacles are what a dry run has found in the rows. The deploy would fail at an obstacle.
 	Findings  []string `json:"findings,omitempty"`
 	Obstacles []string `json:"obstacles,omitempty"`
@@ -65,10 +63,10 @@ const (
 	activating        // the switch of the functions to the new code
 	releasing         // the end of constraints that only the old code needs
 	switching         // the switch of triggers and schedules to the new code
-	enforcing         // constraints that the old code may violate, and the withdrawal of its functions
+	enforcing         // constraints that the old code may violate, and the removal of its functions
 	migrating         // the migrations, one after another
 	verifying         // steps that read all rows, or need the result of the migrations
-	pruning           // the removal of what the new code does not declare
+	pruning           // the removal of the data that the new code does not declare
 	phases            // the number of phases
 )
 
@@ -92,6 +90,7 @@ type deploy struct {
 	code   *appdef.App // what module declares
 	steps  [phases][]step
 
+	previous   *appdef.App                   // what the recorded module declares
 	migrations []Migration                   // as the plan has found them
 	forecasts  []func(context.Context) error // the surveys of a dry run
 	paused     []string                      // the migrations that this deploy has paused, and not resumed
@@ -114,13 +113,16 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 
 	// The first plan needs no lease. It finds conflicts before anything changes, and is the result of a dry run.
 	absent, err := d.checkCluster(ctx)
-	if err == nil {
-		err = d.plan(ctx)
+	if err != nil {
+		return Plan{}, err
 	}
-	if err == nil && o.DryRun {
+	if err := d.plan(ctx); err != nil {
+		return d.Plan, fmt.Errorf("%w%s", err, d.runningMigrations("; "))
+	}
+	if o.DryRun {
 		err = d.dryRun(ctx)
 	}
-	if err != nil || o.DryRun || len(d.Steps) == 0 {
+	if o.DryRun || len(d.Steps) == 0 {
 		return d.Plan, err
 	}
 
@@ -270,7 +272,6 @@ func (d *deploy) apply(ctx context.Context) error {
 	}
 
 	d.Unfinished = false
-	d.RollingBack = false
 	if err := d.save(ctx); err != nil {
 		return d.stoppedAt(phases, "record its end", err)
 	}
@@ -294,6 +295,31 @@ func (d *deploy) runPhase(ctx context.Context, phase int) (err error) {
 		}
 	}
 	return nil
+}
+
+// stoppedAt returns the error of a deploy that has failed at a step, with the state in which that leaves the app.
+func (d *deploy) stoppedAt(phase int, step string, err error) error {
+	state := "The code from before this deploy is still active"
+	switch {
+	case phase > activating || d.Hash == d.hash && !slices.ContainsFunc(d.code.Functions, d.inactive):
+		state = fmt.Sprintf("The new code is active (module %.12s)", d.hash)
+	case phase == activating:
+		state = "The new or the previous code is active"
+	case !slices.ContainsFunc(d.Functions, func(f client.FunctionInfo) bool { return f.Active }):
+		state = "No code is active yet"
+	}
+
+	advice := "Remove the cause and deploy again, which continues there, or deploy the previous code"
+	if len(d.paused) > 0 {
+		state += ", and migration " + strings.Join(d.paused, ", ") + " is paused until a deploy of its code"
+	}
+	if phase <= pausing {
+		state += d.runningMigrations(", and ")
+	}
+	if phase == checking {
+		advice = "Remove the cause, and deploy again"
+	}
+	return fmt.Errorf("the deploy has stopped at %q: %w\n%s. %s", step, err, state, advice)
 }
 
 // save writes the app's record. It fails if this deploy has lost the lease.
@@ -334,6 +360,10 @@ func repeatIfAmbiguous(request func() error) error {
 // activate makes the module's functions the active versions. It saves the record first, because nodes activate only
 // the module that the record names.
 func (d *deploy) activate(ctx context.Context) error {
+	if err := d.noteDepartures(ctx); err != nil {
+		return err
+	}
+
 	d.Hash = d.hash
 	d.Definition = d.module.Definition
 	d.Counters = with(d.Counters, d.code.Counters...)

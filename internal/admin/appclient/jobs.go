@@ -115,14 +115,19 @@ func (d *deploy) planJob(f appdef.Function) error {
 		})
 		return nil
 	case !deployed: // the trigger is new
-		if _, exists := d.Tables[f.Trigger]; exists && !f.Existing {
-			d.Warnings = append(d.Warnings, fmt.Sprintf(
-				`the new %s sees only later changes of %s; if it keeps a count or a copy, `+
-					`it needs the option "existing" in its first deploy`, titleOf(j), f.Trigger))
+		text := "create " + titleOf(j)
+		_, exists := d.Tables[f.Trigger]
+		switch {
+		case exists && !f.Existing:
+			text += ", which sees only later changes of " + f.Trigger
+		case exists && slices.Contains(d.RemovedTriggers, f.Name):
+			return errors.New("existing: a deploy has removed this trigger, so it would handle the rows a second time; " +
+				"remove the option, or clear what the trigger has derived and give it a new name")
 		}
+
 		// The trigger is created before the activation, so that it misses no write of the new code. It then stays
 		// paused until the step below, which follows the activation.
-		d.add(altering, "create "+titleOf(j), func(ctx context.Context) (err error) {
+		d.add(altering, text, func(ctx context.Context) (err error) {
 			job, err = d.db.CreateTrigger(ctx, name, client.Trigger{
 				On: ks.All(), Where: d.table(f.Trigger).Condition(),
 				Previous: true, Expiries: true, Existing: f.Existing,
@@ -150,6 +155,7 @@ func (d *deploy) planJob(f appdef.Function) error {
 			err = job.Resume(ctx, client.Version(d.versionOf(f).Version))
 		}
 		d.Held = without(d.Held, f.Name)
+		d.RemovedTriggers = without(d.RemovedTriggers, f.Name)
 		if err != nil || j.State != client.JobPaused {
 			return err
 		}

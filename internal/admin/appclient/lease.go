@@ -97,7 +97,7 @@ func (d *deploy) beat(tx txn.Tx) error {
 	return d.set([]byte(value), heartbeatKey)(tx)
 }
 
-// yielding runs wait, during which another deploy may take the lease. A rollback thus need not wait for a migration.
+// yielding runs wait, during which another deploy may take the lease. Other code thus need not wait for a migration.
 func (d *deploy) yielding(ctx context.Context, wait func() error) error {
 	d.idle.Store(true)
 	err := d.run.Transact(ctx, d.beat)

@@ -177,17 +177,8 @@ func (d *deploy) planMigrations() error {
 		if !declared && m.Unfinished() {
 			d.unused("unfinished migration "+m.Name, job.Cancel)
 		}
-
-		deployed := slices.Contains(d.functionNames(), appfmt.Name(d.name, m.Name))
-		switch {
-		case m.Visited == 0:
-		case d.Rollback && deployed && !declared:
-			d.Warnings = append(d.Warnings,
-				fmt.Sprintf("a rollback does not undo what migration %s has done to the rows of %s", m.Name, m.Table))
-		case declared && !deployed:
-			d.Warnings = append(d.Warnings, fmt.Sprintf(
-				"migration %s does not return to the part of %s that it has passed, although other code may have "+
-					"written rows there since; to run it for all rows, give it a new name", m.Name, m.Table))
+		if declared {
+			d.planReturn(m)
 		}
 	}
 
@@ -197,6 +188,17 @@ func (d *deploy) planMigrations() error {
 		}
 	}
 	return nil
+}
+
+// runningMigrations says, after a separator, which migrations go on although the deploy is refused. It returns "" if
+// there are none.
+func (d *deploy) runningMigrations(separator string) (text string) {
+	for _, m := range d.migrations {
+		if m.State == MigrationRunning && !slices.Contains(d.paused, m.Name) {
+			text += separator + "migration " + m.Name + " is still running"
+		}
+	}
+	return text
 }
 
 // pauseUnlessEnded pauses a job, which may end by itself at any time.
@@ -218,6 +220,8 @@ func (d *deploy) planMigration(declared appdef.Migration) error {
 	moved := m.Table != declared.Table || m.record.Colocated != colocated
 
 	switch {
+	case m.record.Done && m.Table != declared.Table:
+		return fmt.Errorf("a migration with this name has run on %s; give this one a new name", m.Table)
 	case m.record.Done:
 		return nil
 	case !exists && len(d.steps[migrating]) == 0: // otherwise an earlier migration may fill the table
@@ -293,31 +297,42 @@ func (d *deploy) startMigration(ctx context.Context, m Migration, version client
 	}
 
 	f := client.NewFunc[any, any](appfmt.Name(d.name, m.Name), version)
-	return f.Apply(ctx, d.spanOf(&m), nil, client.JobID(m.record.Job), client.Where(d.table(m.Table).Condition()))
+	span := d.spanOf(m.Table, m.record.Colocated)
+	return f.Apply(ctx, span, nil, client.JobID(m.record.Job), client.Where(d.table(m.Table).Condition()))
 }
 
-// spanOf returns the span that has the rows of a migration's table.
-func (d *deploy) spanOf(m *Migration) client.Span {
+// spanOf returns the span that has the rows of a table.
+func (d *deploy) spanOf(table string, colocated bool) client.Span {
 	ks := d.db.Keyspace(d.name)
-	if m.record.Colocated {
-		return ks.Prefix(d.table(m.Table).ReservedPrefix())
+	if colocated {
+		return ks.Prefix(d.table(table).ReservedPrefix())
 	}
 	return ks.Span(txn.Prefix([]byte(appfmt.Reserved)).End, nil)
 }
 
-// await reports the progress of a migration until its job ends or pauses.
-func (d *deploy) await(ctx context.Context, job *client.Job, m *Migration) error {
-	// The job counts keys, and between the rows of a partitioned table there are those of indexes and other tables.
-	var keys, rows int64
-	t := d.table(m.Table)
-	for item, err := range d.db.Keyspace(d.name).Scan(ctx, d.spanOf(m), client.KeysOnly()) {
+// count returns the number of keys in the span of a table, and that of its rows that were written after a time. Between
+// the rows of a partitioned table, there are the keys of indexes and of other tables.
+func (d *deploy) count(
+	ctx context.Context, table string, colocated bool, after client.Timestamp,
+) (keys, rows int64, _ error) {
+	t := d.table(table)
+	for item, err := range d.db.Keyspace(d.name).Scan(ctx, d.spanOf(table, colocated), client.KeysOnly()) {
 		if err != nil {
-			return err
+			return 0, 0, err
 		}
 		keys++
-		if t.Owns(item.Key) {
+		if item.Timestamp > after && t.Owns(item.Key) {
 			rows++
 		}
+	}
+	return keys, rows, nil
+}
+
+// await reports the progress of a migration until its job ends or pauses.
+func (d *deploy) await(ctx context.Context, job *client.Job, m *Migration) error {
+	keys, rows, err := d.count(ctx, m.Table, m.record.Colocated, 0) // the job counts keys
+	if err != nil {
+		return err
 	}
 
 	report := func(int64) {}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -16,8 +15,6 @@ import (
 	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
-	"github.com/locuskv/locus/tuple"
-	"github.com/locuskv/locus/txn"
 )
 
 // maxFullName is the maximum length, in bytes, of the name of a function or a job, including the name of its app.
@@ -41,7 +38,11 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 		return err
 	}
 
-	d.planHistory()
+	d.previous, _ = appdef.Parse(d.Definition)
+	if d.previous == nil { // the app is new, or its definition comes from a later release
+		d.previous = new(appdef.App)
+	}
+
 	if err := d.planMigrations(); err != nil {
 		return err
 	}
@@ -69,7 +70,9 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 		}
 	}
 
-	d.planUnused()
+	d.planMoves()
+	d.planUndeclaredCode()
+	d.planUndeclaredData()
 	if len(d.steps[pruning]) > 0 {
 		// The check runs twice: here, so that a refused deploy changes nothing, and as a step, because the old code can
 		// add work until the activation.
@@ -135,13 +138,15 @@ func (d *deploy) planTable(declared appdef.Table) error {
 	want := declared.Spec()
 	has, exists := d.Tables[name]
 
-	// An index from before the schema is kept, even if it lists a missing field as zero.
+	// An index from before the schema is kept unless it takes an optional field for zero.
 	want.Indexes = slices.Clone(want.Indexes)
 	for i, x := range want.Indexes {
 		kept := slices.IndexFunc(has.Indexes, func(y tables.Index) bool { return y.Name == x.Name && x.Resembles(y) })
 		if kept >= 0 && want.Schema != nil {
+			if err := checkZeros(has.Indexes[kept], want.Schema); err != nil {
+				return err
+			}
 			want.Indexes[i].Fields = has.Indexes[kept].Fields
-			d.warnOfZeros(name, has.Indexes[kept], want.Schema)
 		}
 	}
 
@@ -174,7 +179,7 @@ func (d *deploy) planTable(declared appdef.Table) error {
 	case has.Colocated && !want.Colocated:
 		d.planPartition(altering, name)
 	case want.Colocated && !has.Colocated:
-		d.Warnings = append(d.Warnings, "table "+name+" stays partitioned, although the code declares no partition")
+		d.Findings = append(d.Findings, "table "+name+" stays partitioned, although the code declares no partition")
 	}
 
 	d.planTTL(name, has.TTL, want.TTL)
@@ -183,17 +188,17 @@ func (d *deploy) planTable(declared appdef.Table) error {
 	return d.planIndexes(t, has, want, define)
 }
 
-// warnOfZeros warns if an index takes a field that is optional in a schema for zero where it is missing.
-func (d *deploy) warnOfZeros(table string, x tables.Index, schema tables.Schema) {
+// checkZeros refuses an index that takes a field for zero where it is missing, although a schema makes it optional.
+func checkZeros(x tables.Index, schema tables.Schema) error {
 	for _, f := range x.Fields {
 		c := schema.Column(f.Name)
 		asZero := f.Missing == tables.Zero && !f.Array && !x.Sparse
 		if asZero && c != nil && c.Optional {
-			d.Warnings = append(d.Warnings, fmt.Sprintf(
-				"the index %s of %s lists a missing %q as zero; give the index a new name to list it as null",
-				x.Name, table, f.Name))
+			return fmt.Errorf("index %q: it lists a missing %q as zero; give it a new name to list that as null",
+				x.Name, f.Name)
 		}
 	}
+	return nil
 }
 
 // planPartition plans the move of a colocated table's rows into partitions.
@@ -287,7 +292,8 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 		case i < 0:
 			// An undeclared index stays until after the activation, so it is validated with the declared ones.
 			want.Indexes = append(want.Indexes, x)
-			d.planUndeclaredIndex(t, x, want.Schema != nil)
+			d.add(releasing, "stop "+what, func(ctx context.Context) error { return t.StopIndex(ctx, d.run, x.Name) })
+			d.add(verifying, "remove "+what, drop)
 		case !same:
 			return fmt.Errorf("index %q: it cannot change from %s to %s; give it a new name, or %s",
 				x.Name, x.Shape(), want.Indexes[i].Shape(), cure)
@@ -304,124 +310,6 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 		d.forecastIndexes(member(t.Name()), slices.DeleteFunc(slices.Clone(want.Indexes), func(x tables.Index) bool {
 			return !slices.Contains(lacking, x.Name)
 		}))
-	}
-	return nil
-}
-
-// unused handles something that the app has, but the code does not declare. With Options.Prune it plans the removal,
-// and otherwise it lists the thing in Plan.Unused.
-func (d *deploy) unused(what string, remove func(context.Context) error) {
-	if d.Prune {
-		d.add(pruning, "remove "+what, remove)
-	} else {
-		d.Unused = append(d.Unused, what)
-	}
-}
-
-// planUnused finds what the app has, but the code does not declare. Jobs and functions are removed before the data that
-// they use.
-func (d *deploy) planUnused() {
-	for i, j := range d.Jobs {
-		f := d.code.Function(member(j.Work))
-		declared := f != nil && kindOf(*f) != ""
-		if d.manages(j) && !declared {
-			// The job stops running even if the deploy does not prune.
-			d.planPause(switching, &d.Jobs[i])
-			d.unused(titleOf(j), d.db.Job(j.ID).Cancel)
-		}
-	}
-
-	d.planUndeclaredFunctions()
-
-	for _, q := range d.Queues {
-		if !slices.Contains(d.code.Queues, q.Name) {
-			d.unused("queue "+q.Name, func(ctx context.Context) error {
-				return queueclient.Drop(ctx, d.db, d.name, q.Name)
-			})
-		}
-	}
-	for _, name := range d.droppedTables() {
-		d.unused("table "+name, func(ctx context.Context) error { return d.table(name).Drop(ctx, d.run) })
-		if d.Tables[name].Key != nil {
-			d.forecastPrune(name)
-		}
-	}
-	for _, name := range without(d.Counters, d.code.Counters...) {
-		d.unused("counter "+name, func(ctx context.Context) error { return d.removeCounter(ctx, name) })
-	}
-}
-
-// dropsFunction reports whether a full name is that of a function of this app that the code does not declare.
-func (d *deploy) dropsFunction(name string) bool {
-	return strings.HasPrefix(name, d.name+":") && d.code.Function(member(name)) == nil
-}
-
-// droppedTables returns the sorted names of the app's tables that the code does not declare.
-func (d *deploy) droppedTables() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.Tables)), func(name string) bool {
-		return d.code.Table(name) != nil
-	})
-}
-
-// removeCounter deletes the keys of a counter in batches, and removes its name from the app's record.
-func (d *deploy) removeCounter(ctx context.Context, name string) error {
-	const batchKeys = 200
-	span := txn.Prefix(append([]byte(appfmt.Counters), tuple.MustPack(name)...))
-
-	var batch []string
-	for r, err := range tableclient.Reader(ctx, d.db).Scan(d.name, span) {
-		if err != nil {
-			return err
-		}
-		batch = append(batch, string(r.Key))
-		if len(batch) == batchKeys {
-			if err := d.run.Transact(ctx, d.set(nil, batch...)); err != nil {
-				return err
-			}
-			batch = nil
-		}
-	}
-
-	d.Counters = without(d.Counters, name)
-	return d.run.Transact(ctx, d.set(nil, batch...))
-}
-
-// checkPending refuses to prune while a queued job, a task or a user's own job needs what would be removed.
-func (d *deploy) checkPending(ctx context.Context) error {
-	current, err := Describe(ctx, d.db, d.name)
-	if err != nil && !errors.Is(err, ErrNoApp) {
-		return err
-	}
-
-	for _, q := range current.Queues {
-		if q.Ready+q.Delayed+q.InFlight+q.Dead > 0 && !slices.Contains(d.code.Queues, q.Name) {
-			return fmt.Errorf(
-				`cannot prune: the queue %s has jobs; finish them, or run "locus queue purge -k %s %[1]s"`,
-				q.Name, d.name)
-		}
-	}
-
-	for _, j := range current.Jobs {
-		migrates := slices.ContainsFunc(d.migrations, func(m Migration) bool { return appfmt.Name(d.name, m.Name) == j.Work })
-		if d.manages(j) || migrates { // the deploy itself updates or cancels this job
-			continue
-		}
-		reads := func(table string) bool { return strings.Contains(j.Where, d.table(table).Condition()) }
-		if d.dropsFunction(j.Work) || slices.ContainsFunc(d.droppedTables(), reads) {
-			return fmt.Errorf(
-				"cannot prune: the job %s uses a function or table that the code does not declare; cancel it first",
-				j.ID)
-		}
-	}
-
-	for t, err := range d.db.Keyspace(d.name).Tasks(ctx, false) {
-		if err != nil && !missing(err) {
-			return err
-		}
-		if t.State != client.TaskDone && d.dropsFunction(t.Function) {
-			return fmt.Errorf(`cannot prune: a %s task calls %s; see "locus task list -k %s"`,
-				t.State, t.Function, d.name)
-		}
 	}
 	return nil
 }

@@ -57,9 +57,7 @@ func (d *deploy) planSchema(name string, has, want tables.Spec) {
 // planCheck plans to refuse the deploy if rows break a definition, because the code would then read values that its
 // types rule out.
 func (d *deploy) planCheck(name string, want tables.Spec) {
-	// Required fields without a schema are checked after the migrations, and new code is activated in any case.
-	beforehand := want.Schema != nil || d.Rollback
-	if d.migrates(name) && (d.AllowUnmigrated || !beforehand) {
+	if d.migrates(name) && d.AllowUnmigrated {
 		d.forecast(name, want, func(s *tables.Survey) {
 			if s.Broken.Records > 0 {
 				d.Findings = append(d.Findings, describe(name, s, s.Broken, "the new fields")+
@@ -78,15 +76,13 @@ func (d *deploy) planCheck(name string, want tables.Spec) {
 		return brokenRows(name, s)
 	}
 	d.forecast(name, want, func(s *tables.Survey) { d.foresee(check(s)) })
-	if beforehand {
-		d.add(checking, "check the rows of "+name, func(ctx context.Context) error {
-			s, err := d.survey(ctx, name, want)
-			if err != nil {
-				return err
-			}
-			return check(s)
-		})
-	}
+	d.add(checking, "check the rows of "+name, func(ctx context.Context) error {
+		s, err := d.survey(ctx, name, want)
+		if err != nil {
+			return err
+		}
+		return check(s)
+	})
 }
 
 // verify marks the enforced schema as checked if all rows obey it. It leaves out the undeclared fields that no row has.

@@ -132,8 +132,8 @@ func TestDeploysOfATeamHandleEachChangeOnce(t *testing.T) {
 		})
 		bob.must("@daily", "@hourly", `"required"`, `"ttl": "1d", "required"`)
 		require.Equal(t, "1d", bob.app().Tables["seats"].TTL)
-		require.Equal(t, []string{"trigger tally", "function tally"}, ann.must(deployTrigger, "").Unused)
-		require.Equal(t, client.JobPaused, ann.app().Jobs[0].State)
+		require.Contains(t, ann.must(deploySchedule, "").Steps, "remove schedule tick")
+		require.Len(t, ann.app().Jobs, 1)
 		_, err = c.DB.Auth().RemoveUser(t.Context(), "ann")
 		require.NoError(t, err)
 		require.Empty(t, bob.must("@daily", "@every 1s").Warnings)
@@ -178,7 +178,7 @@ func TestDeployContinuesAfterEachStep(t *testing.T) {
 		require.Empty(t, d.must(next...).Warnings)
 		require.Equal(t, len(plan.Steps)+1, d.tallied())
 		require.Equal(t, []string{"row"}, d.app().Tables["seats"].Required)
-		require.Contains(t, d.must().Warnings[0], "stays partitioned")
+		require.Contains(t, d.must().Findings[0], "stays partitioned")
 	})
 }
 
@@ -243,13 +243,16 @@ func TestDeployPrunesOnlyWithoutPendingWork(t *testing.T) {
 		_, err := c.DB.Keyspace("shop").Put(t.Context(), counter, []byte("1"))
 		require.NoError(t, err)
 		require.NoError(t, d.do(`{"op": "call.later", "function": ":tick", "argument": {}, "delay": "10s"}`))
-		require.Len(t, d.must(less...).Unused, 6)
-		_, err = d.try(prune, less...)
-		require.ErrorContains(t, err, "a waiting task calls shop:tick")
-		time.Sleep(12 * time.Second)
+		require.NoError(t, d.do(`{"op": "queue.enqueue", "queue": "ticks", "payload": 1}`))
+		require.Equal(t, []string{"queue ticks", "table notes", "counter sold"}, d.must(less...).Unused)
 		_, err = d.try(prune, less...)
 		require.ErrorContains(t, err, "the queue ticks has jobs")
 		require.NoError(t, queueclient.Purge(t.Context(), c.DB, "shop", "ticks"))
+		_, err = d.try(prune, less...)
+		require.ErrorContains(t, err, "a waiting task calls shop:tick")
+		shop := c.DB.Keyspace("shop")
+		_, err = shop.CancelTasks(t.Context(), shop.All(), "shop:tick")
+		require.NoError(t, err)
 		_, err = d.try(prune, less...)
 		require.NoError(t, err)
 		require.Empty(t, d.must(less...).Unused)
@@ -270,7 +273,7 @@ func TestDeployReportsPausedTriggers(t *testing.T) {
 		require.Equal(t, 1, d.tallied())
 		require.Empty(t, d.must("notes", "other").Steps)
 
-		d.must(deployTrigger, "")
+		require.NoError(t, c.DB.Job("shop:tally").Pause(t.Context()))
 		require.NoError(t, d.insert(2))
 		require.NoError(t, d.do(`{"op": "table.delete", "table": ":seats", "key": [2]}`))
 		unread := client.AtTimestamp(client.Timestamp(c.DB.Token()))
@@ -283,6 +286,8 @@ func TestDeployReportsPausedTriggers(t *testing.T) {
 			_, err = c.DB.Keyspace("shop").Get(t.Context(), []byte(appfmt.Deploys), unread)
 		}
 		require.ErrorAs(t, err, new(*client.TimestampUnavailableError))
+		_, err = appclient.Resume(t.Context(), c.DB, "shop")
+		require.NoError(t, err)
 		for range 2 {
 			require.Contains(t, fmt.Sprint(d.must().Warnings), "it has missed changes")
 		}

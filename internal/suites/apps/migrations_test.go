@@ -64,10 +64,8 @@ func TestAMigrationVisitsEachRowOnceThroughARollback(t *testing.T) {
 
 				// The rollback need not wait for the deploy that shows the migration's progress.
 				end := ann.begin(t.Context(), second)
-				plan := bob.deploy(first)
+				bob.deploy(first)
 				require.ErrorIs(t, end(), appclient.ErrOvertaken)
-				require.True(t, plan.Rollback)
-				require.Contains(t, fmt.Sprint(plan.Warnings), "does not undo what migration fill has done")
 
 				time.Sleep(2 * time.Second) // a job of a partition reaches its queue after the commit
 				visited := bob.visits()
@@ -76,8 +74,7 @@ func TestAMigrationVisitsEachRowOnceThroughARollback(t *testing.T) {
 				require.EqualValues(t, visited, bob.migration().Changed)
 				require.Less(t, visited, 200)
 
-				plan = bob.deploy(second)
-				require.Contains(t, fmt.Sprint(plan.Warnings), "does not return to the part of posts")
+				bob.deploy(second)
 				second.fields += " more:bool?"
 				ann.deploy(second)
 				time.Sleep(2 * time.Second)
@@ -159,7 +156,7 @@ func TestAMigrationSkipsANewTableAndHoldsBackAPartition(t *testing.T) {
 			}
 		}})
 		require.ErrorIs(t, err, context.Canceled)
-		b.deploy(version{})
+		b.deploy(version{functions: "fill"})
 		b.load(3, "")
 		b.deploy(version{functions: "fill"})
 		require.Zero(t, b.visits())

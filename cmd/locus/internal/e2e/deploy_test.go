@@ -49,10 +49,34 @@ func TestDeployAndAppCommands(t *testing.T) {
 		do("app resume shop").is(t, "run trigger tally with this code\n")
 		require.Contains(t, do("app drop shop --dry-run").out, `would drop keyspace "shop"`)
 		require.Regexp(t, `shop +deployed`, do("app list").out)
-		require.Contains(t, do("deploy", file).err, "this is a rollback")
+		do("deploy --withdraw", file).fails(t, "leave out --withdraw")
+		do("deploy --dryrun", file).fails(t, "--dry-run")
+
+		do("fn call shop:do", `{"ops":[{"op":"call.later","function":":do","argument":{},"delay":"1h"}]}`)
+		require.Contains(t, do("deploy", shopModule(t, `"do"`, `"other"`)).out, "remove function do\n")
+		require.Regexp(t, `REMOVED_FUNCTION +WAITING_CALLS\nshop:do +1\n`, do("app show shop").out)
 		do("app drop shop").is(t, "dropped shop\n")
 		do("app list -o json").is(t, "[]\n")
 	})
+}
+
+// A module that had been kept under the name of its release became a second app.
+func TestAModuleGoesToTheAppForWhichItWasBuilt(t *testing.T) {
+	dir := t.TempDir()
+	save(t, dir, "locus.json", `{"app": "a"}`)
+	save(t, dir, "build.sh", "cp "+shopModule(t)+" built.wasm")
+	save(t, dir, "foreign.wasm", string(appguest.Module(`{"functions": [{"name": "do"}]}`)))
+	kept := filepath.Join(t.TempDir(), "v1.wasm")
+
+	env := node(t)
+	succeeds(t, env, "fn build "+dir+" --to "+kept)
+	require.Contains(t, succeeds(t, env, "deploy "+kept).out, "deployed a\n")
+	require.Equal(t, "a is up to date\n", succeeds(t, env, "deploy --app a "+shopModule(t)).out)
+	require.Equal(t, "a is up to date\n", succeeds(t, env, "deploy "+dir).out)
+
+	locus(t, env, "deploy", filepath.Join(dir, "foreign.wasm")).fails(t, "for the app a or for foreign")
+	succeeds(t, env, "deploy --app v1 "+kept)
+	locus(t, env, "deploy", kept).fails(t, "for the app a or for v1")
 }
 
 func TestAppShowHasFieldsAndMigrations(t *testing.T) {

@@ -152,7 +152,7 @@ func (g *registry) checkShare(prefix, whose string, eighths int64) error {
 		}
 	}
 
-	const advice = "locus deploy --prune removes the functions that the code no longer has, and locus fn remove any others"
+	const advice = "a deploy removes the functions that its code does not declare, and locus fn remove any others"
 	for _, e := range []api.LimitError{
 		{What: "versions of the functions", Limit: maxVersions, Got: int64(len(versions)), Advice: advice},
 		{What: "size of the modules", Limit: maxStoredBytes, Got: moduleBytes(versions), Advice: advice},

@@ -4,6 +4,7 @@ package project
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -70,9 +71,15 @@ func Open(path string) (*Project, error) {
 	return p, err
 }
 
-// App returns the name that the project's settings give its app, or "" if they give none.
+// App returns the name of the project's app: that in its settings, or else that of its directory.
 func (p *Project) App() (string, error) {
-	file := filepath.Join(p.Dir, SettingsFile)
+	name, err := AppIn(p.Dir)
+	return cmp.Or(name, strings.TrimSuffix(p.name, ".wasm")), err
+}
+
+// AppIn returns the name that the settings in a directory give their app, or "" if they give none.
+func AppIn(dir string) (string, error) {
+	file := filepath.Join(dir, SettingsFile)
 	text, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return "", nil

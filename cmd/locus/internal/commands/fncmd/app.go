@@ -144,10 +144,22 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 		return err
 	}
 
+	// A user who may read the app may not be allowed to list its tasks either.
+	stranded := newListing("removed_function waiting_calls")
+	calls, err := app.StrandedCalls(ctx, db.Keyspace(name))
+	if errors.As(err, new(*client.DeniedError)) {
+		fmt.Fprintln(env.Err, "the waiting calls are left out:", cli.ErrorLine(err))
+	} else if err != nil {
+		return err
+	}
+	for _, function := range slices.Sorted(maps.Keys(calls)) {
+		stranded.add(function, calls[function])
+	}
+
 	// In JSON, each listing is named by the plural of its first column. The text omits empty listings.
 	text := fmt.Sprintf("%s: %s, module %.12s\n", name, appStates[app.Unfinished], app.Hash)
 	object := map[string]any{"app": name, "state": appStates[app.Unfinished], "module": app.Hash}
-	for _, l := range []*listing{tables, queues, jobs, migrations, functions} {
+	for _, l := range []*listing{tables, queues, jobs, migrations, stranded, functions} {
 		object[l.columns[0]+"s"] = l.objects
 		if len(l.objects) > 0 {
 			text += "\n" + l.Text("")
@@ -174,7 +186,10 @@ func listCalls(ctx context.Context, db *client.DB, app appclient.App) (*listing,
 		return nil, err
 	}
 
-	for _, f := range slices.DeleteFunc(app.Functions, func(f client.FunctionInfo) bool { return !f.Active }) {
+	for _, f := range app.Functions {
+		if !f.Active {
+			continue
+		}
 		stats := client.FunctionStats{}
 		share := ""
 		for _, s := range report.Functions {

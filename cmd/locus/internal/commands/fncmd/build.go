@@ -77,7 +77,11 @@ func openProject(env *cli.Env, args []string) (*project.Project, error) {
 func build(ctx context.Context, env *cli.Env, p *project.Project) ([]byte, error) {
 	module, err := p.Build(ctx)
 	if err == nil && bytes.Contains(module, []byte("tx_")) { // without the imports of procedures, it is not worth compiling
-		_, err = local.OpenApp(ctx, module, p.CacheDir) // this checks the definition
+		var app *local.App
+		app, err = local.OpenApp(ctx, module, p.CacheDir) // this checks the definition
+		if err == nil && app != nil {
+			module, err = p.Label(module)
+		}
 	}
 	if err != nil && ctx.Err() == nil {
 		fmt.Fprintln(env.Err, err)

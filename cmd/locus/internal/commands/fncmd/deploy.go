@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
@@ -26,10 +27,11 @@ func DeployCommand(env *cli.Env) *cobra.Command {
 		Use:   "deploy [DIR|FILE]",
 		Short: "Build an app, and bring the cluster up to date with its code",
 		Args:  oneProject,
-		Long: `Build a project as "locus fn build" does, or read a .wasm file. Then create what the code declares, and activate its
-functions, and run its new migrations. If a deploy stops early, run it again.
+		Long: `Build a project as "locus fn build" does, or read a .wasm file. Then give the app exactly the functions, indexes,
+triggers and schedules that the code declares, and run its new migrations. All data is kept. The later calls of a
+removed function wait for its return, and "locus app show" counts them.
 
-To roll back, deploy the earlier code. Locus recognizes it by its declarations, and then acts as with --withdraw.`,
+If a deploy stops early, run it again. To roll back, deploy the earlier code.`,
 		Example: "  locus deploy\n  locus deploy tickets.wasm --app tickets-staging --dry-run",
 	}
 
@@ -37,15 +39,20 @@ To roll back, deploy the earlier code. Locus recognizes it by its declarations, 
 	name := appFlag(c)
 	c.Flags().BoolVar(&o.DryRun, "dry-run", false,
 		"show the plan, and count the rows that it would refuse or remove; change nothing")
-	c.Flags().BoolVar(&o.Withdraw, "withdraw", false,
-		"remove the functions and indexes that the code does not declare, but no rows")
 	c.Flags().BoolVar(&o.AllowUnmigrated, "allow-unmigrated", false,
-		"activate the code although rows break its fields until its migrations have run")
-	c.Flags().BoolVar(&o.Prune, "prune", false, "remove what the code does not declare, with its data")
+		"activate the code although rows break its fields until its migrations have run, or a migration has missed rows")
+	c.Flags().BoolVar(&o.Prune, "prune", false,
+		"also delete the tables, queues and counters that the code does not declare, with their data")
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && unknown.GetSpecifiedName() == "withdraw" {
+			return errors.New("leave out --withdraw: every deploy removes the functions and indexes that its code lacks")
+		}
+		return cli.FlagError(c, err)
+	})
 
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		return func(ctx context.Context, db *client.DB) error {
-			app, code, err := moduleOf(ctx, env, *name, args)
+			app, code, err := moduleOf(ctx, env, db, *name, args)
 			if err != nil {
 				return err
 			}
@@ -74,13 +81,13 @@ To roll back, deploy the earlier code. Locus recognizes it by its declarations, 
 
 func appFlag(c *cobra.Command) *string {
 	return c.Flags().String("app", "",
-		"the name of the app; default: that in locus.json, or else that of the project's directory or the .wasm file")
+		"the name of the app; default: that in locus.json or of the project's directory, also for a module built there")
 }
 
 // appName returns the name of a project's app: that of the flag, of its settings, or of its directory.
 func appName(flag string, p *project.Project) (string, error) {
-	written, err := p.App()
-	return cmp.Or(flag, written, moduleName(p.Output)), err
+	own, err := p.App()
+	return cmp.Or(flag, own), err
 }
 
 func moduleName(file string) string { return strings.TrimSuffix(filepath.Base(file), ".wasm") }
@@ -93,10 +100,16 @@ func toStderr(env *cli.Env) *cli.Env {
 }
 
 // moduleOf reads the .wasm file that the arguments name, or else builds their project. It also names the app.
-func moduleOf(ctx context.Context, env *cli.Env, flag string, args []string) (app string, code []byte, err error) {
+func moduleOf(
+	ctx context.Context, env *cli.Env, db *client.DB, flag string, args []string,
+) (app string, code []byte, err error) {
 	if len(args) == 1 && filepath.Ext(args[0]) == ".wasm" {
 		code, err = os.ReadFile(args[0])
-		return cmp.Or(flag, moduleName(args[0])), code, err
+		if err != nil || flag != "" {
+			return flag, code, err
+		}
+		app, err = appOfFile(ctx, db, args[0], code)
+		return app, code, err
 	}
 	p, err := openProject(env, args)
 	if err == nil {
@@ -109,9 +122,40 @@ func moduleOf(ctx context.Context, env *cli.Env, flag string, args []string) (ap
 	return app, code, err
 }
 
+// appOfFile returns the app for which a module was built. A module from another tool goes to the app with the name of
+// its file. It is an error if the user may have meant another app.
+func appOfFile(ctx context.Context, db *client.DB, file string, module []byte) (string, error) {
+	const ambiguous = "%s could be meant for the app %s or for %s; choose one with --app"
+	named := moduleName(file)
+	_, built := project.CutLabel(module)
+
+	switch built {
+	case named:
+		return named, nil
+	case "":
+		for _, dir := range []string{".", filepath.Dir(file)} {
+			nearby, err := project.AppIn(dir)
+			if err != nil {
+				return "", err
+			}
+			if nearby != "" && nearby != named {
+				return "", fmt.Errorf(ambiguous, file, nearby, named)
+			}
+		}
+		return named, nil
+	}
+
+	apps, err := appclient.List(ctx, db)
+	if _, exists := apps[named]; exists {
+		return "", fmt.Errorf(ambiguous, file, built, named)
+	}
+	return built, err
+}
+
 func deploy(
 	ctx context.Context, env *cli.Env, db *client.DB, app string, m appclient.Module, o appclient.Options,
 ) error {
+	m.Code, _ = project.CutLabel(m.Code) // the same code is up to date, wherever it was built
 	if !env.JSON() {
 		o.OnStep = func(step string) { fmt.Fprintln(env.Out, step) }
 	}
@@ -127,9 +171,6 @@ func deploy(
 
 	// In each case, reportPlan prints the warnings and then returns err if there is one.
 	plan, err := appclient.Deploy(ctx, db, app, m, o)
-	if plan.Rollback && len(plan.Steps) > 0 && !env.JSON() {
-		fmt.Fprintln(env.Err, "this is a rollback, because the app has had these declarations before")
-	}
 	switch {
 	case len(plan.Steps) == 0:
 		return reportPlan(env, plan, err, append(plan.Findings, app+" is up to date")...)
