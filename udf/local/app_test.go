@@ -79,6 +79,7 @@ func TestAppInGo(t *testing.T) {
 		embedded {"tenant":"acme"} -> true
 		embedded {"tenant":"Acme"} -> error: has changed the partition
 		embedded {"tenant":"none"} -> error: has changed the partition
+		blind {"tenant":"Acme","id":1} -> true
 		wide {"tenant":"Acme"} -> "acme"
 		org {"org":{"id":1}} -> ""
 		org {"org":{"id":0}} -> error: has changed the partition

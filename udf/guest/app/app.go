@@ -68,7 +68,7 @@ func init() {
 
 // Procedure is guest.Procedure for a transaction over the app. If In has a method "Validate() error", its error fails
 // the call before f runs, with CodeInvalid unless the error has a code of its own. The call of a confined function also
-// fails if Validate or the decoding of In changes the partition.
+// fails if Validate or the decoding of In changes the partition in the JSON of In.
 func Procedure[In, Out any](
 	name string, o Options, f func(context.Context, txn.Tx, In) (Out, error), limits ...guest.Option,
 ) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,11 +63,22 @@ func (p partitionField) check(ctx context.Context, argument any) error {
 	if err != nil {
 		return fmt.Errorf("%s: the partition cannot be checked: %w", p, err)
 	}
-	if !namesPartition(encoded, strings.Split(string(p), "."), home[0]) {
-		return errors.New(string(p) +
-			": its decoding or validation has changed the partition, or the argument's type lacks the field")
+	path := strings.Split(string(p), ".")
+	if !namesPartition(encoded, path, home[0]) && !ignores(reflect.TypeOf(argument), path) {
+		return errors.New(string(p) + ": its decoding or validation has changed the partition, or its encoding hides it")
 	}
 	return nil
+}
+
+// ignores reports whether the decoding of a type skips the member at a path, so that the function never sees it.
+func ignores(t reflect.Type, path []string) bool {
+	probe := []byte("null")
+	for _, name := range slices.Backward(path) {
+		probe, _ = json.Marshal(map[string]json.RawMessage{name: probe}) // the JSON is valid
+	}
+	strict := json.NewDecoder(bytes.NewReader(probe))
+	strict.DisallowUnknownFields()
+	return json.Unmarshal(probe, reflect.New(t).Interface()) == nil && strict.Decode(reflect.New(t).Interface()) != nil
 }
 
 // namesPartition reports whether JSON has the partition at a path. Names match in any case, as they do in decoding.

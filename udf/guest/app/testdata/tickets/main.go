@@ -80,6 +80,7 @@ func accept[T any](context.Context, txn.Reader, T) (bool, error) { return true, 
 
 func init() {
 	app.View("loose", app.Options{Partition: "tenant"}, accept[Loose])
+	app.View("blind", app.Options{Partition: "tenant"}, accept[Seat])
 	app.View("embedded", app.Options{Partition: "tenant"}, accept[Embedded])
 	app.View("own", app.Options{Partition: "tenant", Shared: []string{"counts"}}, tenantOf)
 	app.View("wide", app.Options{Partition: "tenant", Unconfined: true}, tenantOf)
