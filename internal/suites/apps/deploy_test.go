@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/admin/queueclient"
 	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/tuple"
@@ -279,7 +280,13 @@ func TestDeployReportsPausedTriggers(t *testing.T) {
 		unread := client.AtTimestamp(client.Timestamp(c.DB.Token()))
 		c.Nodes[0].Crash() // the range forgets the changes that it has in memory
 		require.NoError(t, c.Nodes[0].Restart(t.Context()))
-		time.Sleep(time.Hour) // for so long, unread changes are kept
+		simnet.Of(t).Host(c.Nodes[0].Options.Data).SetFreeBytes(100 << 20)
+		time.Sleep(10 * time.Second)
+		for i := range byte(140) { // more than the smallest budget for unread changes, which is 64 MiB
+			_, err = c.DB.Keyspace("default").Put(t.Context(), []byte{i}, make([]byte, 512<<10))
+			require.NoError(t, err)
+			time.Sleep(100 * time.Millisecond)
+		}
 		for id := 10; err == nil && id < 70; id++ {
 			time.Sleep(15 * time.Second)
 			require.NoError(t, d.insert(id))
@@ -291,5 +298,5 @@ func TestDeployReportsPausedTriggers(t *testing.T) {
 		for range 2 {
 			require.Contains(t, fmt.Sprint(d.must().Warnings), "it has missed changes")
 		}
-	}, locustest.Configure(func(_ int, o *server.Options) { o.Retention = time.Minute }))
+	}, locustest.Configure(func(_ int, o *server.Options) { o.Retention, o.MinFreeBytes = time.Minute, 1<<20 }))
 }
