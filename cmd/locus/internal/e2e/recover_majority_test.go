@@ -42,9 +42,15 @@ func TestRecoverRangesWithoutAReplica(t *testing.T) {
 		var victim client.StoreID
 		require.Eventually(t, func() bool {
 			ranges, err := db.Ranges(t.Context())
-			for _, r := range ranges {
-				if r.Keyspace == "single" && len(r.Replicas) == 1 && r.Replicas[0].Store != 1 {
-					victim = r.Replicas[0].Store
+			single := make(map[client.StoreID]bool)
+			for _, r := range ranges { // those of "single" come first
+				store := r.Replicas[0].Store
+				switch {
+				case len(r.Replicas) != 1 || store == 1:
+				case r.Keyspace == "single":
+					single[store] = true
+				case r.Keyspace == "dropped" && single[store]:
+					victim = store
 				}
 			}
 			return err == nil && victim != 0
