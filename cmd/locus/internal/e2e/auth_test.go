@@ -237,8 +237,11 @@ func (s secured) testEverydayCommands(t *testing.T) {
 	succeeds(t, env, "delete visits")
 
 	writer := s.withToken(s.Token(t, "writer", client.Grant{Permission: client.PermissionWrite, Keyspace: "shop"}))
-	succeeds(t, writer, "import "+dir+"/in.csv --key id -k shop")
-	succeeds(t, writer, "import "+dir+"/out.jsonl -k shop")
+	refused = locus(t, writer, "import", dir+"/in.csv", "--key", "id", "-k", "shop")
+	require.Equal(t, cli.StatusDenied, refused.code)
+	require.Contains(t, refused.err, "--replace needs no permission to read")
+	succeeds(t, writer, "import "+dir+"/in.csv --key id -k shop --replace")
+	succeeds(t, writer, "import "+dir+"/out.jsonl -k shop --replace")
 	require.NoError(t, os.WriteFile(dir+"/a.csv", []byte("id,n\na,1\n"), 0o600))
 	partial := s.withToken(s.Token(t, "partial"))
 	succeeds(t, s.root, "grant read,write -k shop --prefix a --to partial")
