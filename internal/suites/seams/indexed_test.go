@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/txn"
@@ -46,7 +48,8 @@ var tableRow = &row{
 }
 
 func runTable(c *cell) error {
-	require.NoError(c, tabledb.Create(c.ctx, c.admin(), users))
+	// The table is unprotected, so that the columns can empty and replace its keyspace.
+	require.NoError(c, tableclient.Create(c.ctx, c.admin(), tables.Of(users), tables.Of(users).Declared()))
 	run := tabledb.Runner(c.db)
 	var last user
 	insert := func() error {
