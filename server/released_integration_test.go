@@ -15,7 +15,7 @@ import "testing"
 // has a retention window, the position of a backup, and a restored keyspace with pending work. format16 has jobs that use
 // the types of a table, format17 a view and an index on an array, format18 an app, and format19 placement rules.
 // format20 has compressed tables, an audited keyspace and erasures. format21 has bundles of outcomes, and inline
-// payloads.
+// payloads. format22 has an unconfined grant, and a hold without a deadline.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	testOpens(t,
@@ -24,6 +24,6 @@ func TestOpensReleased(t *testing.T) {
 		"format12/killed", "format13/killed", "format14/killed", "format15/killed", "format14/dd860307", "format15/dd860307",
 		"format16/killed", "format17/killed", "format18/killed", "format19/killed", "format20/killed", "format21/killed",
 		"format16/fd907e0f", "format17/fd907e0f", "format18/fd907e0f", "format19/fd907e0f", "format20/fd907e0f",
-		"format21/c1aa586b",
+		"format21/c1aa586b", "format22/killed",
 	)
 }

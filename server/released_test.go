@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -64,6 +65,9 @@ func testOpens(t *testing.T, directories ...string) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
+				if strings.HasPrefix(how, "format22") {
+					requireFormat22(ctx, t, db)
+				}
 				if strings.HasPrefix(how, "format21") {
 					requireFormat21(ctx, t, db)
 				}
@@ -150,6 +154,18 @@ func testOpens(t *testing.T, directories ...string) {
 			})
 		})
 	}
+}
+
+// requireFormat22 checks the grant and the backup's position in the directory of cluster version 22.
+func requireFormat22(ctx context.Context, t *testing.T, db *client.DB) {
+	policy, err := db.Auth().Policy(ctx)
+	require.NoError(t, err)
+	require.True(t, policy.Users[0].Grants[0].Unconfined)
+
+	eventually(t, "the position has no deadline", func() bool {
+		report, err := db.Activities(ctx, client.ActivityFilter{Kind: client.ActivityHold})
+		return err == nil && slices.ContainsFunc(report.Activities, func(a client.Activity) bool { return a.Until.IsZero() })
+	})
 }
 
 // requireFormat21 checks the jobs with inline payloads in the directory of cluster version 21. One is ready, one

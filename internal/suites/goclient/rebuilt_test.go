@@ -99,7 +99,7 @@ func TestOneConfiguredAddress(t *testing.T) {
 	})
 }
 
-// A new cluster has no users, so it refuses a client without a certificate before it says which cluster it is.
+// A new cluster knows no tokens, so it refuses a client without a certificate before it says which cluster it is.
 func TestRebuiltClusterRefusesTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Permissions())
@@ -107,6 +107,6 @@ func TestRebuiltClusterRefusesTokens(t *testing.T) {
 		startAnew(t, c.Nodes[0])
 		time.Sleep(80 * time.Second)
 		require.NotEmpty(t, ended)
-		require.ErrorContains(t, <-ended, "the cluster was replaced, or its permissions were disabled")
+		require.ErrorContains(t, <-ended, "belongs to another cluster")
 	})
 }

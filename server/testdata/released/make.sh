@@ -25,7 +25,8 @@
 # audited keyspace, a completed erasure and a running one. format16/fd907e0f to format20/fd907e0f are the killed directories
 # of these five runs with the binary of that release, so all are at version 20. make.sh BINARY ../format21 has instead
 # bundles of outcomes, and a queue whose jobs have inline payloads. format21/c1aa586b is the killed directory of that run
-# with the binary of that release.
+# with the binary of that release. make.sh BINARY ../format22 has instead an unconfined grant, and a continuous backup
+# whose position has no deadline.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -225,6 +226,11 @@ for how in stopped killed; do
 			printf 'next\nurl = "%s"\ndata = 1\n' '127.0.0.1:37400/v1/call/counter?keyspace=calls&key=n'
 			printf 'header = "Idempotency-Key: locus-until-%s-%s"\n' $until $i
 		done | tail -n +2 | curl -fsS --parallel --parallel-immediate --config - >/dev/null
+	fi
+	if [[ ${2:-} == *format22 ]]; then
+		run user create ann
+		run grant execute counter -k carts --prefix ann/ --unconfined --prepare --to ann
+		run backup follow "$work/$how-backups" -k carts --init --once
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
