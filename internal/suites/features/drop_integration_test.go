@@ -63,3 +63,23 @@ func TestL50ACrashedMinorityIsNotWaitedFor(t *testing.T) {
 		require.NoError(t, f.DB.DropKeyspace(f.briefly(), "data"))
 	})
 }
+
+// Rule L50: a follower that restarts without a placement driver still knows of the drop.
+func TestL50ARestartedFollowerFencesItsLeaseholder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFenceTest(t, 3)
+		f.cutOffLeaseholder()
+		require.NoError(t, f.DB.DropKeyspace(f.briefly(), "data"))
+
+		f.follower.Crash()
+		for _, n := range f.Nodes {
+			if n != f.leaseholder && n != f.follower {
+				f.Link(n, f.follower).Cut()
+			}
+		}
+		require.NoError(t, f.follower.Restart(f.briefly()))
+		time.Sleep(failover)
+		require.Error(t, f.write())
+	})
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/vfs"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/placement"
 )
 
@@ -114,14 +115,30 @@ func (l *Local) readSaved() (_ map[uint32]*locuspb.Keyspace, version uint64) {
 	return byID, version
 }
 
+func newestOf(saved map[uint32]*locuspb.Keyspace) (newest uint32) {
+	for id := range saved {
+		newest = max(newest, id)
+	}
+	return newest
+}
+
+// Dropped returns a function that is like Map.Gone, but also knows the drops from before the node's start. The node has
+// saved each drop before it confirmed it, and may not reach the placement driver again (rule L50).
+func (l *Local) Dropped() func(ids.KeyspaceID) bool {
+	saved, _ := l.readSaved()
+	newest := newestOf(saved)
+	return func(id ids.KeyspaceID) bool {
+		k := saved[uint32(id)]
+		earlier := k.GetDropped() || k == nil && uint32(id) < newest
+		return l.Map.Gone(id) || earlier && !l.Map.Living(id)
+	}
+}
+
 // Keyspaces returns the keyspaces that the node finds on its disk, and the version of the map that they are from: the
 // saved ones, and newer ones in its replica of the system range.
 func (l *Local) Keyspaces() (_ []*locuspb.Keyspace, mapVersion uint64, err error) {
 	saved, version := l.readSaved()
-	var newest uint32
-	for id := range saved {
-		newest = max(newest, id)
-	}
+	newest := newestOf(saved)
 	recorded, err := placement.RecordedKeyspaces(l.Store.ReadSystem)
 	all := slices.AppendSeq(slices.DeleteFunc(recorded, func(k *locuspb.Keyspace) bool { return k.Id <= newest }), maps.Values(saved))
 	slices.SortFunc(all, func(a, b *locuspb.Keyspace) int { return cmp.Compare(a.Id, b.Id) })
