@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/tuple"
@@ -122,7 +124,8 @@ func (t *memberTable) create(ctx context.Context, db conn) error {
 			return err
 		}
 	}
-	err := tabledb.Create(ctx, db.DB, t.older)
+	// The plain table stays unprotected, because some of its writers use plain puts.
+	err := tableclient.Create(ctx, db.DB, tables.Of(t.older), tables.Of(t.older).Declared())
 	if err == nil && t.partitioned {
 		err = tabledb.SetTTL(ctx, db.DB, t.older, 0)
 	}
