@@ -17,7 +17,8 @@ var ErrWidensAccess = errors.New("the restore would open data that was closed")
 //
 // Rule O23: A restore gives nobody access to more data, and undoes no revocation.
 // The cluster must enforce permissions if the backup's cluster did. Each grant that reaches a restored keyspace must have
-// a counterpart for the original keyspace: in the backup or, in the backup's own cluster, among the present grants.
+// a counterpart for the original keyspace: in the backup or, if the cluster still has that keyspace, among the present
+// grants. The cluster's administrators need none, unless the backup's cluster had removed them or had not trusted them.
 // Only users that the cluster has never had are created, without tokens, and without grants that reach its other data.
 //
 // Without it: "salaries" is restored as "test-salaries", where all developers may read "test-*". Or last week's backup
@@ -32,46 +33,98 @@ func (s *restorer) checkAccess(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	users, enforced := s.users, s.manifest.Enforced
+	enforced := s.manifest.Enforced
 	switch {
 	case s.ownCluster:
-		users, enforced = policy.Users, &policy.Enabled
+		enforced = &policy.Enabled
 	case enforced == nil && s.manifest.Users != nil: // permissions can't be enforced without an administrator
-		enforced = new(slices.ContainsFunc(users, isAdmin))
+		enforced = new(slices.ContainsFunc(s.users, isAdmin))
 	}
 	if enforced != nil && !*enforced {
 		return nil
 	}
 
-	const accept = "or accept that with --widen-access (RestoreOptions.WidenAccess)"
+	me, err := s.db.Auth().WhoAmI(ctx)
+	if err != nil {
+		return err
+	}
 	if !policy.Enabled {
 		// A backup of an earlier release may not say whether it was closed. An insecure cluster is open by request.
-		me, err := s.db.Auth().WhoAmI(ctx)
-		if err != nil || enforced == nil && me.Credential == "" {
-			return err
+		if enforced == nil && me.Credential == "" {
+			return nil
 		}
-		return fmt.Errorf(`%w: this cluster does not enforce permissions; use TLS and "locus auth enable", %s`,
-			ErrWidensAccess, accept)
+		return widens(`this cluster does not enforce permissions; use TLS and "locus auth enable"`)
 	}
+
+	reused, err := s.reusedNames(ctx)
 	for _, u := range policy.Users {
-		former, _ := userNamed(users, u.Name)
-		for _, t := range s.targets {
-			if g, found := t.widenedBy(u, former.Grants); found && !isAdmin(u) {
-				return fmt.Errorf("%w: user %q has %s, which the user lacks for the original of keyspace %q; "+
-					"revoke it, restore under another name, %s", ErrWidensAccess, u.Name, g, t.name, accept)
-			}
+		if err == nil && u.Name != me.User.Name {
+			err = s.checkUser(u, reused)
+		}
+	}
+	return err
+}
+
+func widens(format string, args ...any) error {
+	return fmt.Errorf("%w: %s, or accept that with --widen-access (RestoreOptions.WidenAccess)",
+		ErrWidensAccess, fmt.Sprintf(format, args...))
+}
+
+// checkUser refuses a user of the cluster who would gain access. reused is the result of reusedNames.
+func (s *restorer) checkUser(u client.User, reused map[string]bool) error {
+	saved, known := userNamed(s.users, u.Name)
+	if isAdmin(u) {
+		distrusted := known && !isAdmin(saved) || !known && slices.Contains(s.manifest.Removed, u.Name)
+		if distrusted && !s.ownCluster {
+			return widens("the administrator %q was removed from the backup's cluster, or is none there; revoke that grant", u.Name)
+		}
+		return nil
+	}
+
+	for _, t := range s.targets {
+		former := saved.Grants
+		if s.ownCluster && !reused[t.Name] {
+			former = u.Grants
+		}
+		if g, found := t.widenedBy(u, former); found {
+			return widens("user %q has %s, which the user lacks for the original of keyspace %q; "+
+				"revoke it, restore under another name", u.Name, g, t.name)
 		}
 	}
 	return nil
 }
 
-// CheckAccess returns ErrWidensAccess if copying the moment's keyspaces to another cluster, under their own names, would
-// open data that was closed. It needs an administrator of that cluster.
-func (m *Moment) CheckAccess(ctx context.Context, db *client.DB) error {
-	s := &restorer{Moment: m, db: db}
-	for _, k := range m.manifest.Keyspaces {
-		s.targets = append(s.targets, &target{keyspace: k, name: k.Name})
+// reusedNames returns the names in the backup that belong to other keyspaces by now. The present grants on such a name
+// may be meant for the new data alone.
+func (s *restorer) reusedNames(ctx context.Context) (map[string]bool, error) {
+	live, err := s.db.Keyspaces(ctx)
+	reused := make(map[string]bool)
+	for _, k := range live {
+		if saved, ok := s.manifest.named(k.Name); ok && saved.ID != k.ID {
+			reused[k.Name] = true
+		}
 	}
+	return reused, err
+}
+
+// CheckAccess returns ErrWidensAccess if copying the moment's keyspaces to a cluster, under their own names, would open
+// data that was closed. It needs an administrator, unless the cluster still has the very same keyspaces.
+func (m *Moment) CheckAccess(ctx context.Context, db *client.DB) error {
+	status, err := db.Status(ctx)
+	if err != nil {
+		return err
+	}
+	s := &restorer{Moment: m, db: db, ownCluster: m.place.cluster == status.ClusterID}
+	reused, err := s.reusedNames(ctx)
+	for _, k := range m.manifest.Keyspaces {
+		if !s.ownCluster || reused[k.Name] {
+			s.targets = append(s.targets, &target{keyspace: k, name: k.Name})
+		}
+	}
+	if err != nil || len(s.targets) == 0 {
+		return err
+	}
+
 	if err := s.readUsers(ctx); err != nil {
 		return err
 	}

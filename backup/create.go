@@ -365,6 +365,9 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 	if m.access, err = readAccess(ctx, c.db, c.restricted); err != nil {
 		return nil, err
 	}
+	for _, name := range c.plan.UnfinishedNames {
+		m.Omitted = append(m.Omitted, Omission{Kind: "records", Keyspace: name, Reason: "it is being restored or loaded; rename it"})
+	}
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {
 		if dropped[k.ID] {

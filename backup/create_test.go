@@ -132,6 +132,7 @@ func TestKeyspacesThatChange(t *testing.T) {
 		require.Equal(t, "orders", changed.Name)
 
 		require.NoError(t, db.CreateKeyspace(t.Context(), "restored-1234-orders", client.KeyspaceOptions{}))
+		require.Contains(t, fmt.Sprint(backUpAll(t, db, r).Omitted), "records of keyspace restored-1234-orders")
 		_, err = Create(t.Context(), db, r, CreateOptions{Keyspaces: []string{"restored-1234-orders"}})
 		require.ErrorContains(t, err, "is being restored")
 		missing := (*client.KeyspaceNotFoundError)(nil)

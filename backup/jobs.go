@@ -13,7 +13,7 @@ import (
 // Omission names something that a backup does not have, or that a restore has not brought back.
 type Omission struct {
 	// Kind is "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "messages", "function",
-	// "versions", "user", "grant", "revocations", "locks", "quota", "audit", "rules" or "atomicity".
+	// "versions", "users", "user", "grant", "revocations", "locks", "quota", "audit", "rules" or "atomicity".
 	Kind     string `json:"kind"`
 	Name     string `json:"name,omitempty"`     // the id of a job, or the name of a function or a user
 	Keyspace string `json:"keyspace,omitempty"` // its name in the backup

@@ -62,6 +62,7 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 		after, err := c.plan.chooseNow(ctx, c.db, !c.plan.byFollower())
 		if err == nil && slices.Equal(before.chosen, after.chosen) && slices.Equal(before.unfinished, after.unfinished) {
 			c.plan.Keyspaces, c.plan.Unfinished = after.chosen, after.unfinished
+			c.plan.UnfinishedNames = after.unfinishedNames
 			return nil
 		}
 		c.release()
@@ -101,6 +102,8 @@ func (s selection) freshFor(ctx context.Context, db *client.DB, chosen []keyspac
 type choice struct {
 	chosen     []keyspace
 	unfinished []uint32 // ids of the keyspaces that restores are filling
+
+	unfinishedNames []string
 }
 
 // chooseNow lists the keyspaces of the selection. If strict is set, those that it names must exist.
@@ -130,6 +133,9 @@ func (s selection) choose(db *client.DB, all []client.KeyspaceInfo) (found choic
 			return found, fmt.Errorf("keyspace %q is being restored, so it may be incomplete", k.Name)
 		case unfinished:
 			found.unfinished = append(found.unfinished, k.ID)
+			if len(s.Selected) == 0 {
+				found.unfinishedNames = append(found.unfinishedNames, k.Name)
+			}
 		case k.BeingPlaced: // it has no history yet (rule L45)
 		case wanted || len(s.Selected) == 0 && !slices.Contains(s.Excluded, k.Name):
 			found.chosen = append(found.chosen, newKeyspace(db, k))

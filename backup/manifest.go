@@ -38,6 +38,8 @@ type plan struct {
 	Keyspaces []keyspace `json:"keyspaces"`
 	// Unfinished are the ids of the keyspaces that restores were filling at the timestamp. They are not in the backup.
 	Unfinished []uint32 `json:"unfinished,omitempty"`
+	// UnfinishedNames has their names, if the backup is of all keyspaces.
+	UnfinishedNames []string `json:"unfinished_names,omitempty"`
 	// FullEvery is set if Follow has begun the backup. A log then continues it, and another follower may resume it.
 	FullEvery time.Duration `json:"full_every_ns,omitempty"`
 	// Hold is the id of the hold on the timestamp. A process that resumes the backup takes one of its own, and releases this.

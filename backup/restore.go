@@ -199,7 +199,7 @@ type restorer struct {
 	o       RestoreOptions
 	version uint32 // of the cluster
 	targets []*target
-	users   []client.User // of the backup, unless it is of this cluster
+	users   []client.User // of the backup
 	done    Restored
 	// ownCluster says that the backup was made of this cluster.
 	ownCluster bool

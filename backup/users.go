@@ -16,6 +16,8 @@ import (
 type access struct {
 	// Users is a list of user. It is nil if the backup's own user could not read them, or an earlier release did not.
 	Users json.RawMessage `json:"users,omitempty"`
+	// Removed names the users that the cluster had removed, as far as it knew them.
+	Removed []string `json:"removed_users,omitempty"`
 	// Enforced says whether the cluster enforced permissions. Earlier releases did not record it.
 	Enforced *bool `json:"permissions,omitempty"`
 }
@@ -73,7 +75,7 @@ func readAccess(ctx context.Context, db *client.DB, restricted bool) (access, er
 		users = append(users, saved)
 	}
 	encoded, err := json.Marshal(users)
-	return access{Users: encoded, Enforced: &p.Enabled}, err
+	return access{Users: encoded, Removed: p.Removed, Enforced: &p.Enabled}, err
 }
 
 // users returns the users of a backup. It refuses unknown fields, because a grant could allow more without one of them.
@@ -98,25 +100,35 @@ func (m *manifest) users() ([]client.User, error) {
 	return users, nil
 }
 
-// readUsers reads the users of another cluster's backup. It leaves out the users and grants that the repository's newest
+// readUsers reads the backup's users. For another cluster, it leaves out the users and grants that the repository's newest
 // backup of that cluster lacks, because they were revoked in between.
 func (s *restorer) readUsers(ctx context.Context) (err error) {
 	if s.o.Users && s.manifest.Users == nil {
 		return fmt.Errorf("backup %s has no users: leave out --users (RestoreOptions.Users)", s.place.id)
 	}
-	if s.ownCluster {
-		return nil
-	}
-	if s.users, err = s.manifest.users(); err != nil || len(s.users) == 0 {
+	if s.users, err = s.manifest.users(); err != nil || s.ownCluster {
 		return err
+	}
+	omit := func(kind, reason string) {
+		s.manifest.Omitted = append(s.manifest.Omitted, Omission{Kind: kind, Reason: reason})
+	}
+	if s.manifest.Users == nil && len(s.o.Keyspaces) == 0 {
+		omit("users", "the backup has none; create them, with their grants, before you resume their jobs")
+	}
+	if len(s.users) == 0 {
+		return nil
 	}
 
 	newest, err := s.repo.locate(ctx, MomentOptions{Cluster: s.place.cluster, Keyspaces: s.manifest.Selected})
 	if err != nil { // damage to the newest backup is a common reason to restore an older one
-		s.manifest.Omitted = append(s.manifest.Omitted, Omission{Kind: "revocations", Reason: err.Error()})
+		omit("revocations", err.Error())
 		return nil
 	}
-	if newest.at <= s.at || newest.manifest.Users == nil {
+	if newest.at <= s.at {
+		return nil
+	}
+	if newest.manifest.Users == nil {
+		omit("revocations", "the newest backup has no users, so repeat those that followed this backup")
 		return nil
 	}
 	latest, err := newest.manifest.users()
@@ -134,7 +146,7 @@ func (s *restorer) readUsers(ctx context.Context) (err error) {
 // restoreUsers creates the users that the cluster has never had (rule O23).
 func (s *restorer) restoreUsers(ctx context.Context) error {
 	whole := len(s.o.Keyspaces) == 0
-	if len(s.users) == 0 || !whole && !s.o.Users {
+	if s.ownCluster || len(s.users) == 0 || !whole && !s.o.Users {
 		return nil
 	}
 	policy, err := s.db.Auth().Policy(ctx)

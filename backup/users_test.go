@@ -248,3 +248,42 @@ func TestO23GrantsReachNoOtherData(t *testing.T) {
 		require.ErrorIs(t, err, ErrWidensAccess)
 	})
 }
+
+// A drill has created the administrator, whom production removes before the real restore.
+func TestO23ARemovedAdministratorGetsNoData(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, repo := closedCluster(t), openDir(t)
+		c.Token(t, "ops", client.Grant{Permission: client.PermissionAdmin, Keyspace: "*"})
+		standby := locustest.New(t, locustest.Permissions())
+		mustRestore(t, standby.DB, repo, backUpAll(t, c.DB, repo).ID, RestoreOptions{})
+		standby.Token(t, "local", client.Grant{Permission: client.PermissionAdmin, Keyspace: "*"})
+
+		changed(t)(c.DB.Auth().RemoveUser(t.Context(), "ops"))
+		id := backUpAll(t, c.DB, repo).ID
+		requireRefused(t, standby.DB, repo, id, RestoreOptions{Replace: true}, `the administrator "ops" was removed`)
+		changed(t)(standby.DB.Auth().RemoveUser(t.Context(), "ops"))
+		mustRestore(t, standby.DB, repo, id, RestoreOptions{Replace: true})
+	})
+}
+
+func TestO23AReusedNameGetsNoOldData(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c, repo := closedCluster(t), openDir(t)
+		id := backUpAll(t, c.DB, repo).ID
+		m, err := repo.OpenMoment(ctx, MomentOptions{Backup: id})
+		require.NoError(t, err)
+		defer m.Close()
+		c.Token(t, "eve", reading("orders"))
+		require.NoError(t, m.CheckAccess(ctx, c.DB), "the grant is on the keyspace that was backed up")
+
+		require.NoError(t, c.DB.DropKeyspace(ctx, "orders"))
+		require.NoError(t, c.DB.CreateKeyspace(ctx, "orders", client.KeyspaceOptions{}))
+		require.ErrorIs(t, m.CheckAccess(ctx, c.DB), ErrWidensAccess)
+		requireRefused(t, c.DB, repo, id, RestoreOptions{Replace: true}, `user "eve"`)
+		changed(t)(c.DB.Auth().RemoveUser(ctx, "eve"))
+		mustRestore(t, c.DB, repo, id, RestoreOptions{Replace: true})
+	})
+}

@@ -69,9 +69,9 @@ changes no other user.
 
 To undo changes within a keyspace, see "locus rewind". For ranges that have lost their majority, see "locus recover".`,
 		Example: "  locus restore /mnt/backups/locus --resume-jobs\n" +
-			"  locus restore /mnt/backups/locus --at 2026-12-18T09:41:00Z --replace\n" +
+			"  locus restore /mnt/backups/locus --at 2026-12-18T09:41:00Z --replace --resume-jobs\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
-			"  locus restore /mnt/backups/locus -k orders --as orders-test",
+			"  locus restore /mnt/backups/locus -k orders --as orders-test --pause-jobs",
 		Args: repositoryAndBackup,
 	}
 	f.register(c)

@@ -73,7 +73,7 @@ Do not rewind both a trigger's source and what the trigger maintains, because th
 	c.Flags().Bool("dry-run", false, "only show the changes, which is the default")
 	c.MarkFlagsMutuallyExclusive("apply", "dry-run")
 	c.Flags().BoolVar(&f.OnlyMissing, "only-missing", false, "only put back deleted records; change and delete none")
-	c.Flags().BoolVar(&f.widenAccess, "widen-access", false, "use another cluster's backup without checking who can then reach its data")
+	c.Flags().BoolVar(&f.widenAccess, "widen-access", false, "use the backup of another cluster or of a dropped keyspace without checking who can then reach its data")
 	c.Flags().IntVar(&f.Rate, "rate", 0, "keys written per second; 0: no limit")
 	c.RunE = env.WithoutDeadline(func([]string) (cli.Action, error) {
 		if err := f.check(c); err != nil {
@@ -191,17 +191,17 @@ func (f *rewindFlags) openMoment(ctx context.Context, db *client.DB, reporter *p
 	if refused, ok := errors.AsType[*backup.NotRestorableError](err); ok && refused.Other != "" {
 		return nil, cli.WithAdvice(err, "add --backup "+refused.Other)
 	}
-	if err != nil || m.Backup().Cluster == status.ClusterID {
-		return m, err
+	if err != nil {
+		return nil, err
 	}
 
-	if f.backup == "" {
+	if f.backup == "" && m.Backup().Cluster != status.ClusterID {
 		err = fmt.Errorf("the repository has only backups of another cluster, %s; if you mean those, add --backup %s", m.Backup().Cluster, m.Backup().ID)
 	} else if !f.widenAccess {
 		err = m.CheckAccess(ctx, db)
 	}
 	if errors.Is(err, client.ErrPermission) {
-		err = cli.WithAdvice(err, "only an administrator can check who would reach another cluster's data; --widen-access skips that")
+		err = cli.WithAdvice(err, "only an administrator can check who would reach the data of another cluster or keyspace; --widen-access skips that")
 	}
 	if err != nil {
 		m.Close()
