@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -159,7 +160,7 @@ func (d *deploy) planJob(f appdef.Function) error {
 		if err != nil || j.State != client.JobPaused {
 			return err
 		}
-		return d.catchUp(ctx, job) // only a running trigger notices that it has lost changes
+		return d.catchUp(ctx, job, briefly) // only a running trigger notices that it has lost changes
 	})
 	return nil
 }
@@ -182,14 +183,17 @@ func (d *deploy) planPause(phase int, j *client.JobStatus) {
 		j.State = client.JobPaused
 		d.Held = with(d.Held, member(j.Work))
 		d.add(phase, "pause "+titleOf(*j), func(ctx context.Context) error {
-			return cmp.Or(d.catchUp(ctx, job), job.Pause(ctx)) // the job is paused even if catchUp fails
+			return cmp.Or(d.catchUp(ctx, job, briefly), job.Pause(ctx)) // the job is paused even if catchUp fails
 		})
 	}
 }
 
-// catchUp waits for up to ten seconds until a trigger has handled the changes made so far, and warns if the job pauses
-// instead. It does not wait for a schedule.
-func (d *deploy) catchUp(ctx context.Context, job *client.Job) error {
+// A deploy waits briefly for a trigger that keeps its changes, and without a limit for one that is about to lose them.
+const briefly, untilDone time.Duration = 10 * time.Second, math.MaxInt64
+
+// catchUp waits until a trigger has handled the changes made so far, and warns if the job pauses instead. It does not
+// wait for a schedule.
+func (d *deploy) catchUp(ctx context.Context, job *client.Job, patience time.Duration) error {
 	ks := d.db.Keyspace(d.name)
 	now, err := ks.Fresh(ctx, ks.All())
 	if err != nil {
@@ -197,7 +201,7 @@ func (d *deploy) catchUp(ctx context.Context, job *client.Job) error {
 	}
 
 	began := time.Now()
-	for time.Since(began) < 10*time.Second {
+	for time.Since(began) < patience {
 		j, err := job.Status(ctx) // after an error, j is the zero value, so the error is returned below
 		if j.State == client.JobPaused {
 			d.warnOfPause(j)

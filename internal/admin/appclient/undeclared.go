@@ -43,10 +43,16 @@ func (d *deploy) planUndeclaredCode() {
 		if j.Kind == client.JobTrigger {
 			d.RemovedTriggers = with(d.RemovedTriggers, member(j.Work))
 		}
-		d.add(switching, "remove "+titleOf(j), func(ctx context.Context) error {
+		text := "remove " + titleOf(j)
+		if j.Kind == client.JobTrigger && j.State == client.JobPaused {
+			text += ", which is paused, without running it for its waiting changes"
+		}
+		d.add(switching, text, func(ctx context.Context) error {
 			job := d.db.Job(j.ID)
 			if j.State == client.JobRunning { // a trigger first handles the changes of the previous code
-				_ = d.catchUp(ctx, job) // the job has to end in any case
+				if err := d.catchUp(ctx, job, untilDone); err != nil {
+					return err
+				}
 			}
 			return job.Cancel(ctx)
 		})

@@ -300,3 +300,18 @@ func TestDeployReportsPausedTriggers(t *testing.T) {
 		}
 	}, locustest.Configure(func(_ int, o *server.Options) { o.Retention, o.MinFreeBytes = time.Minute, 1<<20 }))
 }
+
+// The deploy waited only ten seconds for a trigger that it removed, so the trigger lost the rest of its changes.
+func TestARemovedTriggerFirstHandlesItsChanges(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		d := deployer{t, c.DB}
+		d.must()
+		require.NoError(t, c.DB.Job("shop:tally").SetRate(t.Context(), 1))
+		const rows = 40
+		for id := range rows {
+			require.NoError(t, d.insert(id))
+		}
+		d.must(deployTrigger, "")
+		require.Equal(t, rows, d.tallied())
+	})
+}

@@ -120,14 +120,14 @@ func TestARollbackIsRefusedIfRowsLackARequiredField(t *testing.T) {
 // keyChange returns a version of the blog that has the table "pages", and a migration of "posts" with a script.
 func keyChange(ttl, script string) appclient.Module {
 	return module(fmt.Sprintf(`{"tables": [{"name": "posts", "fields": ["id:integer"], "key": ["id"] %s},
-		{"name": "pages", "fields": ["slug:string"], "key": ["slug"] %[1]s}], "queues": ["visits"],
+		{"name": "pages", "fields": ["slug:string", "id:integer?"], "key": ["slug"] %[1]s}], "queues": ["visits"],
 		"functions": [{"name": "do"}, {"name": "move"}], "migrations": [{"name": "move", "table": "posts"}]}`, ttl),
 		"move="+script)
 }
 
 // The operations that move the first post. They fail for the second one, because the page exists.
 const (
-	addPage    = `{"op": "table.insert", "table": ":pages", "record": {"slug": "a"}}`
+	addPage    = `{"op": "table.insert", "table": ":pages", "record": {"slug": "a", "id": 1}}`
 	deletePost = `{"op": "table.delete", "table": ":posts", "key": [1]}`
 )
 
@@ -197,6 +197,7 @@ func TestAMovedRowKeepsItsExpiry(t *testing.T) {
 		"delete first":     {"10h", minute, deletePost + "," + addPage, true},
 		"put":              {"10h", minute, strings.Replace(addPage, "insert", "put", 1) + "," + deletePost, true},
 		"permanent":        {"1m", "", addPage + "," + deletePost, false},
+		"another row":      {"10h", minute, strings.Replace(addPage, `, "id": 1`, "", 1) + "," + deletePost, false},
 		"only copied":      {"per-record", minute, addPage, false},
 		"with its own ttl": {"1m", minute, strings.Replace(addPage, "}}", `}, "ttl": "1d"}`, 1) + "," + deletePost, false},
 	} {

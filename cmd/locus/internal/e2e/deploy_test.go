@@ -75,6 +75,9 @@ func TestAModuleGoesToTheAppForWhichItWasBuilt(t *testing.T) {
 	require.Equal(t, "a is up to date\n", succeeds(t, env, "deploy "+dir).out)
 
 	locus(t, env, "deploy", filepath.Join(dir, "foreign.wasm")).fails(t, "for the app a or for foreign")
+	elsewhere := t.TempDir()
+	save(t, elsewhere, "v0.wasm", string(appguest.Module(`{"functions": [{"name": "do"}]}`)))
+	locus(t, env, "deploy", filepath.Join(elsewhere, "v0.wasm")).fails(t, "for the app a or for a new app v0")
 	succeeds(t, env, "deploy --app v1 "+kept)
 	locus(t, env, "deploy", kept).fails(t, "for the app a or for v1")
 }

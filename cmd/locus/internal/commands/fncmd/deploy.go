@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -122,34 +123,40 @@ func moduleOf(
 	return app, code, err
 }
 
-// appOfFile returns the app for which a module was built. A module from another tool goes to the app with the name of
+// appOfFile returns the app for which a module was built. A module that names none goes to the app with the name of
 // its file. It is an error if the user may have meant another app.
 func appOfFile(ctx context.Context, db *client.DB, file string, module []byte) (string, error) {
 	const ambiguous = "%s could be meant for the app %s or for %s; choose one with --app"
 	named := moduleName(file)
 	_, built := project.CutLabel(module)
 
-	switch built {
-	case named:
+	if built == named {
 		return named, nil
-	case "":
-		for _, dir := range []string{".", filepath.Dir(file)} {
-			nearby, err := project.AppIn(dir)
-			if err != nil {
-				return "", err
-			}
-			if nearby != "" && nearby != named {
-				return "", fmt.Errorf(ambiguous, file, nearby, named)
-			}
-		}
-		return named, nil
+	}
+	apps, err := appclient.List(ctx, db)
+	_, exists := apps[named]
+	switch {
+	case err != nil:
+		return "", err
+	case built != "" && exists:
+		return "", fmt.Errorf(ambiguous, file, built, named)
+	case built != "":
+		return built, nil
 	}
 
-	apps, err := appclient.List(ctx, db)
-	if _, exists := apps[named]; exists {
-		return "", fmt.Errorf(ambiguous, file, built, named)
+	for _, dir := range []string{".", filepath.Dir(file)} {
+		nearby, err := project.AppIn(dir)
+		if err != nil {
+			return "", err
+		}
+		if nearby != "" && nearby != named {
+			return "", fmt.Errorf(ambiguous, file, nearby, named)
+		}
 	}
-	return built, err
+	if !exists && len(apps) > 0 {
+		return "", fmt.Errorf(ambiguous, file, slices.Min(slices.Collect(maps.Keys(apps))), "a new app "+named)
+	}
+	return named, nil
 }
 
 func deploy(
