@@ -74,7 +74,10 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	// So repeat the query on one matching record, which shows the fields of the condition that this record lacks.
 	sameSnapshot := client.AtTimestamp(all.Timestamp)
 	first, err := d.find(ctx, span, where, 1, sameSnapshot)
-	if first == nil { // find has failed, or nothing matches
+	if first == nil && err == nil { // a misspelled field may be why nothing matches
+		first, err = d.find(ctx, span, inTable.Where, 1, sameSnapshot)
+	}
+	if first == nil { // find has failed, or the table is empty
 		return span, where, err
 	}
 	sample, err := d.DB.Query(ctx, d.only(first[0].Key), client.Query{Where: where}, sameSnapshot)

@@ -3,6 +3,7 @@ package tableclient
 import (
 	"bytes"
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"maps"
 	"slices"
@@ -34,6 +35,16 @@ const (
 
 // ErrDiffers is why a Loader leaves out a record that would replace a different one.
 var ErrDiffers = errors.New("the table has a different record with its primary key")
+
+// SameValue reports whether two values are equal, or are JSON objects that differ only in spaces and the order of fields.
+func SameValue(a, b []byte) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	x, y := jsontext.Value(bytes.Clone(a)), jsontext.Value(bytes.Clone(b))
+	sorted := jsontext.ReorderRawObjects(true)
+	return x.Kind() == '{' && x.Format(sorted) == nil && y.Format(sorted) == nil && bytes.Equal(x, y)
+}
 
 // Record is a record for a Loader.
 type Record struct {
@@ -330,7 +341,7 @@ func (l *Loader) writeBatch(b tables.Batch, records []*Record) (n int, err error
 
 		// The transaction has read the key, so it cannot replace a record that another writer stores meanwhile.
 		if r.Exists && !l.Replace {
-			if !bytes.Equal(stored, r.row.JSON) {
+			if !SameValue(stored, r.row.JSON) {
 				r.refusal = ErrDiffers
 			}
 			continue

@@ -29,7 +29,11 @@ type Condition struct {
 // Check returns a message if the condition is doubtful. missing and notes are from a query with the condition on at
 // least one of the records.
 func (c Condition) Check(missing []api.QueryMissing, notes []string) (refusal string, err error) {
-	doubt, err := c.unknownField(missing)
+	if date := bareDate.FindString(literal.ReplaceAllString(c.Where, "")); date != "" {
+		return fmt.Sprintf("%s%s is computed as a number; for a date, write seconds(%[2]q)", Refused, date), nil
+	}
+
+	doubt, misspelled, err := c.unknownField(missing)
 	if len(notes) > 0 {
 		doubt = notes[0]
 	}
@@ -39,7 +43,10 @@ func (c Condition) Check(missing []api.QueryMissing, notes []string) (refusal st
 	if doubt == "" {
 		return c.checkDates()
 	}
-	return c.refuseIf(c.Where, doubt) // a condition that selects nothing is harmless
+	if misspelled {
+		return Refused + doubt, nil
+	}
+	return c.refuseIf(c.Where, doubt) // the second run of a cleanup may find no record with its field
 }
 
 // refuseIf returns a refusal if a condition is true of any record.
@@ -51,9 +58,9 @@ func (c Condition) refuseIf(where, doubt string) (string, error) {
 	return Refused + doubt, nil
 }
 
-// unknownField describes the first of the fields that no record has. A field may be absent if it is declared, or
-// written as value.NAME.
-func (c Condition) unknownField(fields []api.QueryMissing) (string, error) {
+// unknownField describes the first of the fields that no record has, and says whether they have a similar one. A field
+// may be absent if it is declared, or written as value.NAME.
+func (c Condition) unknownField(fields []api.QueryMissing) (doubt string, misspelled bool, _ error) {
 	for _, m := range fields {
 		explicit := regexp.MustCompile(`\bvalue\.` + regexp.QuoteMeta(m.Field) + `($|[^\w\pL])`)
 		if c.Types[m.Field] != "" || explicit.MatchString(c.Where) {
@@ -65,19 +72,19 @@ func (c Condition) unknownField(fields []api.QueryMissing) (string, error) {
 		}
 		found, err := c.Exists(field + " != null")
 		if err != nil {
-			return "", err
+			return "", false, err
 		}
 		if found {
 			continue
 		}
 
-		doubt := fmt.Sprintf("no record has a field %s; if it is optional, write value.%[1]s", m.Field)
+		doubt = fmt.Sprintf("no record has a field %s; if it is optional, write value.%[1]s", m.Field)
 		if m.Nearest != "" {
 			doubt += ", or did you mean " + m.Nearest + "?"
 		}
-		return doubt, nil
+		return doubt, m.Nearest != "", nil
 	}
-	return "", nil
+	return "", false, nil
 }
 
 const (
@@ -90,8 +97,10 @@ var (
 	fieldFirst  = regexp.MustCompile(field + `(?:\s*\?\?[^)]*)?[\s)]*[<>]=?[\s(]*` + quoted)
 	stringFirst = regexp.MustCompile(quoted + `\s*[<>]=?[\s(]*` + field + `(?:$|[^\w\pL(.\[])`)
 
-	yearFirst = regexp.MustCompile(`^\d{4}[-/.]\d\d([-/.]\d\d)?\b`)
+	yearFirst = regexp.MustCompile(`^(\d{4}[-/.]\d\d([-/.]\d\d)?\b|(19|20)\d\d$)`)
 	yearLast  = regexp.MustCompile(`^\d\d?[-/.]\d\d?[-/.]\d{4}\b`)
+	bareDate  = regexp.MustCompile(`\b(19|20)\d\d[-/]\d\d?[-/]\d\d?\b`)
+	literal   = regexp.MustCompile(`"(\\.|[^"\\])*"|'(\\.|[^'\\])*'|\x60[^\x60]*\x60`)
 	digit     = regexp.MustCompile(`\d`)
 )
 

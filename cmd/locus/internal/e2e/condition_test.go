@@ -28,6 +28,9 @@ func TestChangesRefuseDoubtfulConditions(t *testing.T) {
 			for where, want := range map[string]string{
 				`staus == null`:                        "did you mean status?",
 				`not (pinned ?? false)`:                "write value.pinned",
+				`staus == "old"`:                       "did you mean status?",
+				`id < 2026-01-01`:                      "computed as a number",
+				`until < "2026"`:                       asString,
 				`until < "2026-01-01"`:                 asString,
 				`'2026-01-01' >= until`:                asString,
 				`not ((until ?? "") > "2026-01")`:      asString,
@@ -38,7 +41,7 @@ func TestChangesRefuseDoubtfulConditions(t *testing.T) {
 				require.NotZero(t, got.code, "%s --where %s", command, where)
 				require.Contains(t, got.err, want, "%s --where %s", command, where)
 			}
-			require.Zero(t, run(command, `staus == "old"`).code, "it selects nothing")
+			require.Zero(t, run(command, `temporary == "yes"`).code, "it selects nothing")
 		}
 		run("delete", `value != "x"`).fails(t, "value.value")
 

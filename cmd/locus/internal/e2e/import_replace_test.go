@@ -30,11 +30,16 @@ func TestImportKeepsDifferentRecords(t *testing.T) {
 		require.Zero(t, run(second, command+" --replace").code)
 		require.Regexp(t, "03-08.*\n.*03-09", run("", "scan").out)
 
-		// A record with another expiry is different too.
-		permanent := run("", "export -").out
+		// The order of the columns makes no difference, and a record without an expiry leaves the stored one alone.
 		require.Zero(t, run("", "expire --prefix n/ --ttl 1h").code)
-		require.Zero(t, run(run("", "export -").out, "import -").code)
-		require.Equal(t, 1, run(permanent, "import -").code)
+		expiring := run("", "export -").out
+		require.Zero(t, run("day,shop\n2026-03-08,n\n", command).code)
+		require.Zero(t, run(expiring, "import -").code)
+		require.Equal(t, expiring, run("", "export -").out)
+
+		// A record with another expiry is different.
+		require.Zero(t, run("", "expire --prefix n/ --ttl 2h").code)
+		require.Equal(t, 1, run(expiring, "import -").code)
 	})
 }
 

@@ -118,7 +118,7 @@ func TestOneSpellingOfTimes(t *testing.T) {
 
 		spellings := []string{"2 Jan 2026", "20260102", "1767312000000", "Jan 2, 2026 12:00 AM", "2026-01-02T01+01"}
 		for _, text := range spellings {
-			got := run(`{"id":1,"at":"`+text+`","text":"`+text+`"}`, "import t -")
+			got := run(`{"id":1,"at":"`+text+`","text":"`+text+`"}`, "import t - --replace")
 			assert.Zero(t, got.code, got.err)
 			assert.Equal(t, "1\n", locus(t, env, "table", "count", "t", "--index", "at", text).out, text)
 

@@ -1,7 +1,6 @@
 package importcmd
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -13,6 +12,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/files/dump"
 	"github.com/locuskv/locus/cmd/locus/internal/files/importer"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/admin/tableclient"
 )
 
 // counts counts the records that an import replaced and left out. The bulk writer calls its methods from goroutines of
@@ -180,7 +180,9 @@ func (c *counts) refused(replace bool) func(client.BulkRefused) bool {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if stored := r.Found.Current; bytes.Equal(stored.Value, r.Value) && stored.Expires.Time().Equal(r.Expires.Time()) {
+		stored := r.Found.Current
+		keepsExpiry := r.Expires == 0 || stored.Expires.Time().Equal(r.Expires.Time())
+		if keepsExpiry && tableclient.SameValue(stored.Value, r.Value) {
 			c.unchanged++
 			return false
 		}
@@ -215,7 +217,7 @@ type ImportedJSON struct {
 	FirstEarlier    string `json:"first_replaced_earlier,omitempty"`
 	// ReplacedUnknown counts records for which the nodes did not say whether they replaced another one.
 	ReplacedUnknown int64 `json:"replaced_unknown"`
-	// Unchanged counts those of Records that were stored already, with the same value and expiry.
+	// Unchanged counts those of Records that were stored already, with the same value.
 	Unchanged int64 `json:"unchanged,omitempty"`
 	// Refused counts records that were not written: because they need --replace, because their key belongs to a record
 	// with other key parts, or because they are records of a dump that can't be stored.
