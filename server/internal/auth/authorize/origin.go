@@ -70,6 +70,6 @@ func (to Confinement) explain(err error) error {
 	needs.Unconfined = true
 	return &api.DeniedError{
 		User: to.reach.User.Name, Needs: needs,
-		Reason: "the call reaches beyond the keys of the user's grants; a grant on the other keys would also do",
+		Reason: "the call reaches beyond the keys of the user's grants; a grant of the same function on the other keys would also do",
 	}
 }
