@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
@@ -397,18 +396,23 @@ func (c *checker) relocate(r *Row, at []byte) error {
 		p.Err = fmt.Errorf("%w, which another record has", p.Err)
 		return c.evict(p, r.JSON)
 	}
-	if err := c.replace(tx, nil, r, txn.Write{TTL: c.defaultTTL}); errors.As(err, new(*DuplicateError)) {
+
+	// The record keeps its expiry, or stays permanent.
+	var kept txn.Write
+	if w, ok := tx.(txn.Writer); ok {
+		if kept.Expires, err = w.Expiry(c.keyspace, at); err != nil {
+			return err
+		}
+	}
+	if !kept.Expires.IsZero() && !c.expiring() {
+		return c.Errorf(ErrInvalid, "the record %q would lose its expiry by a move to its key; delete it, or export "+
+			"the keyspace and import it into a table with the ttl %q", at, PerRecord)
+	}
+	if err := c.replace(tx, nil, r, kept); errors.As(err, new(*DuplicateError)) {
 		p.Err = err
 		return c.evict(p, r.JSON)
 	} else if err != nil {
 		return err
-	}
-	if w, ok := tx.(txn.Writer); ok {
-		if expires, err := w.Expiry(c.keyspace, at); err != nil {
-			return err
-		} else if !expires.IsZero() {
-			p.Err = fmt.Errorf("%w; the move has removed its expiry time %s", p.Err, expires.UTC().Format(time.RFC3339))
-		}
 	}
 	c.found = append(c.found, p)
 	return remove(tx, c.keyspace, at)

@@ -36,6 +36,9 @@ func TestTableIndexesWithMissingValues(t *testing.T) {
 
 		require.Zero(t, run("create u --key id:integer --unprotected").code)
 		locus(t, env, "put", "-k", "u", "old", `{"id":4}`, "--ttl", "1h").is(t, "")
-		require.Contains(t, run("repair u").out, "the move has removed its expiry time")
+		run("repair u").fails(t, "would lose its expiry")
+		require.Zero(t, run("create expiring --key id:integer --ttl per-record").code)
+		locusWith(t, locus(t, env, "export", "-", "-k", "u").out, env, "table", "import", "expiring", "-")
+		require.Contains(t, locus(t, env, "scan", "-k", "expiring", "-o", "json").out, `"expires"`)
 	})
 }
