@@ -39,6 +39,7 @@ func (s *Store) keptFrom() hlc.Timestamp {
 
 // ConfirmHolds tells the store that it knows all holds of the cluster: those of the last call of Retain, or none. Until
 // then a store drops no further versions during the first retention window after a restart, because a hold may need them.
+// See also Options.AwaitsHolds.
 func (s *Store) ConfirmHolds() { s.restart.holdsKnown.Store(true) }
 
 // Retention returns Options.Retention.

@@ -57,13 +57,13 @@ func (s *Store) affordedWindow() time.Duration {
 // collectedWindow returns the age up to which a checkpoint keeps history apart from holds. It also bounds the history
 // for the readers of changes.
 func (s *Store) collectedWindow(now hlc.Timestamp) time.Duration {
-	var from hlc.Timestamp // of the history that the store has room for
+	var from, crowded hlc.Timestamp // of the history that the store has room for
 	if e, ok := s.engine.(engine.Crowded); ok {
 		if upTo := e.ExcessVersions(); upTo > s.holds.Discarded() {
-			from = s.holds.TimeOf(upTo, now)
+			from, crowded = s.holds.TimeOf(upTo, now), s.holds.TimeBelow(upTo)
 		}
 	}
-	s.budget.crowdedFrom.Store(uint64(from))
+	s.budget.crowdedFrom.Store(uint64(crowded))
 	s.holds.LimitUnread(s.budget.bytes(s), now.Add(-s.opts.Retention))
 
 	if s.opts.DiskNearlyFull() {

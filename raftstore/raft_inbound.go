@@ -90,7 +90,7 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 		}
 		s.checkSender(r, env)
 		if env.DroppedKeyspace != 0 {
-			r.dropped.keyspace.Store(env.DroppedKeyspace)
+			r.dropped.note(&s.opts, ids.KeyspaceID(env.DroppedKeyspace))
 		}
 		if env.Oldest != 0 {
 			r.update(func(st *replicaState) { st.noteOldest(env) })

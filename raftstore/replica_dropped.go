@@ -6,14 +6,28 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // dropFence tells a leaseholder that is cut off from the placement driver that its keyspace was dropped (rule L50). A
 // follower's report is noted before Raft counts its response, and so before the entry that it confirms is acknowledged.
+//
+// A report lapses when the node hears of another driver term, because "locus recover" can undo a drop.
 type dropFence struct {
-	keyspace atomic.Uint32 // 0: no follower has reported a drop
+	report atomic.Pointer[dropReport] // nil: no follower has reported a drop
+}
+
+type dropReport struct {
+	keyspace ids.KeyspaceID
+	current  func() bool // reports whether the driver term is still that of the report
+}
+
+// note records a follower's report.
+func (f *dropFence) note(o *Options, keyspace ids.KeyspaceID) {
+	term := o.DriverTerm()
+	f.report.Store(&dropReport{keyspace, func() bool { return o.DriverTerm() == term }})
 }
 
 // droppedKeyspace returns the id of the keyspace in which a range begins, if that was dropped. Otherwise it returns 0.
@@ -26,13 +40,13 @@ func (o *Options) droppedKeyspace(start []byte) uint32 {
 
 // check returns an error for a request that writes to a keyspace which a follower has reported as dropped.
 func (f *dropFence) check(req *locuspb.Request) error {
-	dropped := f.keyspace.Load()
-	if dropped == 0 {
+	dropped := f.report.Load()
+	if dropped == nil || !dropped.current() {
 		return nil
 	}
 	id, _ := keys.KeyspaceOf(message.RoutingKey(req))
 	writes := message.TakesIdempotency(req) && !req.GetCall().GetReadOnly() || req.GetLock() != nil
-	if uint32(id) != dropped || !writes || req.GetWrite().GetDeleteSpan() {
+	if id != dropped.keyspace || !writes || req.GetWrite().GetDeleteSpan() {
 		return nil
 	}
 	return &api.KeyspaceNotFoundError{Name: fmt.Sprintf("#%d", id)}

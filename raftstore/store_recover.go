@@ -80,6 +80,9 @@ func Open(o Options) (*Store, error) {
 		return nil, err
 	}
 	s.holds = retention.NewHolds(checkpoint, undone)
+	if s.opts.AwaitsHolds {
+		s.holds.AwaitResume()
+	}
 	s.SetWindow(time.Duration(checkpoint.RetentionMs) * time.Millisecond)
 	s.window.wanted, s.window.afforded = s.Window(), s.Window()
 	s.engine.SetDiscard(ids.Seq(checkpoint.Discard))

@@ -180,6 +180,9 @@ func (m *Map) wouldChange(routes []api.Route) bool {
 // Version returns the version of the map that the driver sent last.
 func (m *Map) Version() uint64 { return m.load().version }
 
+// DriverTerm returns the term of the placement driver whose map this is.
+func (m *Map) DriverTerm() uint64 { return m.Version() >> 32 }
+
 // Locate finds the piece that holds a key.
 func (m *Map) Locate(key []byte) (Piece, bool) { return m.load().ranges.locate(key) }
 

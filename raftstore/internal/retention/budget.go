@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 )
 
 // The history that is kept for readers of changes is measured by the bytes that the store has applied since its
@@ -18,6 +19,17 @@ func (h *Holds) WrittenSince(t hlc.Timestamp) int64 {
 	}
 	i := sort.Search(len(all), func(i int) bool { return all[i].ts > t })
 	return all[len(all)-1].written - all[max(0, i-1)].written
+}
+
+// TimeBelow returns the time of the last sample below a sequence, or of the oldest; 0 if there is none. Unlike TimeOf, it
+// includes the samples from before a restart, and errs towards the past.
+func (h *Holds) TimeBelow(seq ids.Seq) hlc.Timestamp {
+	all := h.samples()
+	if len(all) == 0 {
+		return 0
+	}
+	i := sort.Search(len(all), func(i int) bool { return all[i].seq >= seq })
+	return all[max(0, i-1)].ts
 }
 
 // LimitUnread raises the floor until the bytes that were applied since are within a budget, but not above latest.

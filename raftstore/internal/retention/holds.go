@@ -46,6 +46,8 @@ type Holds struct {
 	window []sample
 	// restored has the samples from before the restart, until Resume.
 	restored []sample
+	// unsure is set from AwaitResume until Resume.
+	unsure bool
 	undone   []Interval
 	// checkpoint is the sequence of the newest checkpoint. discard never exceeds it, because recovery goes back to it.
 	checkpoint ids.Seq
@@ -204,6 +206,9 @@ func (h *Holds) WindowStart(now hlc.Timestamp, retention, apart time.Duration) (
 		// An entry's timestamp may be up to apart above this store's clock. So when this clock passed t, entries above
 		// t may have been applied already.
 		start = min(start, t.Add(-apart))
+	}
+	if h.unsure {
+		start = min(start, h.floor)
 	}
 	i := 0
 	for i+1 < len(h.window) && h.window[i+1].ts <= start {

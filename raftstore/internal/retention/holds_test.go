@@ -137,3 +137,33 @@ func TestY4SamplesAreBounded(t *testing.T) {
 		require.InEpsilon(t, seconds-i, h.WrittenSince(at(i)), 0.02)
 	}
 }
+
+// restarted returns the holds of a store that has restarted after 100 seconds.
+func restarted() *Holds {
+	return NewHolds(&locuspb.Checkpoint{Seq: 1000, Samples: sampled(100).SavedSamples(time.Minute)}, nil)
+}
+
+// Rule Y4: the versions of a busy key were written before the restart, and the budget for them must count from then.
+func TestY4ARestartKeepsTheAgeOfASequence(t *testing.T) {
+	h := restarted()
+	h.Sample(second(200), 1010, 100)
+	require.InDelta(t, 5400, h.WrittenSince(h.TimeBelow(500)), 300)
+}
+
+// Rule Y4: without a placement driver, a restarted store does not know the positions of sinks and backups.
+func TestY4OnlyTheBudgetLimitsHistoryUntilTheHoldsAreKnown(t *testing.T) {
+	h := restarted()
+	h.AwaitResume()
+	for i := 101; i <= 400; i++ {
+		h.Sample(second(i), ids.Seq(10*i), int64(100*(i-100)))
+	}
+	start := func() ids.Seq {
+		seq, _ := h.WindowStart(second(400), time.Minute, 0)
+		return seq
+	}
+	require.Zero(t, start())
+	h.LimitUnread(100*200, second(340))
+	require.EqualValues(t, 2000, start())
+	h.Resume()
+	require.EqualValues(t, 3400, start())
+}

@@ -53,6 +53,14 @@ func lastOfEach(samples []sample, period time.Duration) []sample {
 	return kept
 }
 
+// AwaitResume makes WindowStart keep all history within the budget until Resume, because the store does not know yet
+// what sinks and backups need (rule Y4).
+func (h *Holds) AwaitResume() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unsure = true
+}
+
 // Resume lets WindowStart use the samples from before the restart, and reports whether there are any.
 //
 // REQUIRES: the current holds and frontiers, if there are any, were passed to Retain and KeepUnread (rules C9 and Y4).
@@ -62,6 +70,7 @@ func (h *Holds) Resume() bool {
 	// If the clock was set back, samples from its future would block the newer ones.
 	older := slices.DeleteFunc(h.restored, func(s sample) bool { return len(h.window) > 0 && s.ts > h.window[0].ts })
 	h.window, h.restored = append(older, h.window...), nil
+	h.unsure = false
 	return len(older) > 0
 }
 
