@@ -170,6 +170,19 @@ func TestOwnerSeesJobAfterDrop(t *testing.T) {
 	})
 }
 
+// With the origin, the built-in procedure looked up the grants of any user for any function, and kept the result.
+func TestU33OnlyNodesSetTheOrigin(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t)
+		u := s.user(t, client.Grant{Permission: client.PermissionRead, Keyspace: s.ks.Name()})
+		_, err := u.do(t.Context(), s.routed(t, u)(&pb.Request{Op: &pb.Request_Procedure{Procedure: &pb.CallRequest{
+			Function: "locus.do", Key: s.key("a/1"), Argument: []byte("[]"), Origin: &pb.Origin{User: "nobody", Function: "f"},
+		}}}))
+		require.NoError(t, err)
+	})
+}
+
 func TestU26OnlyNodesSetTheCaller(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -61,6 +61,9 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 		b.next(ctx, req, arrived, done)
 		return
 	}
+	if call := callOf(req); call != nil {
+		call.Origin = nil // only nodes set it, and the check of a built-in function sets none (rule U33)
+	}
 	done = b.hidingBoundaries(u, done)
 	s := scope{Checker: b.Checker, user: u}
 	s.request(req)
