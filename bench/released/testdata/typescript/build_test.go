@@ -37,8 +37,8 @@ func Build(ctx context.Context, entry string, _ Options) (Built, error) {
 		return Built{}, fmt.Errorf("%w: %s", err, out)
 	}
 	module, err := os.ReadFile(file)
-	inputs, _ := filepath.Glob("testdata/*.*")
-	return Built{module, inputs}, err
+	sources, _ := filepath.Glob("testdata/*.ts") // the command does not tell its inputs
+	return Built{module, append(sources, "testdata/settings.json")}, err
 }
 
 // The release's tests use the sandbox without a node.

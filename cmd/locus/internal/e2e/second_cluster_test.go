@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -160,6 +161,10 @@ func TestNewCluster(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
 	o.healthy(db, 3)
+	require.Eventually(t, func() bool { // the second node hears of the third only with its next heartbeat
+		peers, _ := os.ReadFile(o.data(2) + "/peers.json")
+		return strings.Contains(string(peers), o.address(3))
+	}, time.Minute, 20*time.Millisecond)
 
 	o.kill(first)
 	require.NoError(t, os.RemoveAll(o.data(1)))
