@@ -27,7 +27,9 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/record/keyrecord"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/server"
 )
 
 func inFakeTime(t *testing.T, f func(w *world, random *rand.Rand), options ...locustest.Option) {
@@ -319,18 +321,30 @@ func TestJobsThatCannotContinue(t *testing.T) {
 }
 
 func TestAJobThatHasLostChangesDoesNotContinue(t *testing.T) {
+	var data string
+	smallDisk := locustest.Configure(func(_ int, o *server.Options) {
+		data = o.Data
+		o.Retention, o.MinFreeBytes = time.Minute, 1<<20
+	})
 	inFakeTime(t, func(w *world, _ *rand.Rand) {
 		ks := w.trigger("orders", client.Trigger{Run: "log"})
 		w.pause("orders")
 		fill(w, ks, "g2/", 1)
-		time.Sleep(61 * time.Minute)
+		simnet.Of(w.T).Host(data).SetFreeBytes(100 << 20)
+		time.Sleep(10 * time.Second)
+		for range 140 { // more than the smallest budget for unread changes, which is 64 MiB
+			_, err := w.db.Keyspace("default").Put(w.Context(), []byte("k"), make([]byte, 512<<10))
+			require.NoError(w, err)
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(5 * time.Minute)
 		fill(w, ks, "g2/", 1) // an idle store discards no history
 		time.Sleep(5 * time.Minute)
 		done, err := backup.Restore(w.Context(), w.db, w.repo, w.backup(), backup.RestoreOptions{Replace: true, PauseJobs: true})
 		require.NoError(w, err)
 		require.Regexp(w, "the backup lacks changes", done.Jobs)
 		require.ErrorContains(w, w.db.Job("orders").Resume(w.Context()), "--from-now")
-	})
+	}, smallDisk)
 }
 
 // TestY8AnInterruptedRestoreLeavesTheChoice damages the full backup when only the backlog still needs it.

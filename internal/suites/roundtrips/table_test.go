@@ -146,9 +146,9 @@ var operations = []operation{
 
 	{"export of 48 ranges", 2, 3, func(w *world) error { return w.export(w.wide, 48) }},
 
-	{"backup of 12 ranges by a new client", 46, 47, func(w *world) error { return w.backup(w.ks) }},
+	{"backup of 12 ranges by a new client", 47, 48, func(w *world) error { return w.backup(w.ks) }},
 
-	{"backup of 48 ranges by a new client", 47, 48, func(w *world) error { return w.backup(w.wide) }},
+	{"backup of 48 ranges by a new client", 48, 49, func(w *world) error { return w.backup(w.wide) }},
 }
 
 // contention is a row of the table of many callers on one key.
