@@ -1,6 +1,6 @@
 // Command versions compares the speed of this version of Locus with that of an older commit:
 //
-//	go run ./bench/versions --old 7b1e193
+//	go run ./bench/versions --old c1aa586b
 //
 // Three nodes of each run on loopback. Two load generators, each built with its version's client, take turns of 400 ms.
 // So both versions work at nearly the same time, and a machine whose speed drifts within minutes slows both down alike.
@@ -38,7 +38,7 @@ var clientsOf = map[string]int{
 }
 
 func main() {
-	old := flag.String("old", "7b1e193", "the commit to compare with")
+	old := flag.String("old", "c1aa586b", "the commit to compare with")
 	rows := flag.String("rows", "get,put,increment,read-call,write-call",
 		"what is measured; there are also get-alone, put-alone, transfer, transfer-alone, mix, first-query and large-query")
 	ranges := flag.Int("ranges", 3, "the number of ranges that have the keys")
