@@ -121,8 +121,8 @@ type callOptions struct {
 func callOptionsOf(opts []CallOption) callOptions { return *applyAll(opts, CallOption.applyCall) }
 
 // DryRun runs the function on the current data without writing anything. Func.Do returns what it would write in
-// Result.Writes, and the messages of a procedure in Result.Messages. A dry run with a RequestID does not use up the id,
-// and the function draws the same random numbers as the real call with that id will.
+// Result.Writes, and the messages of a procedure in Result.Messages. A dry run with a RequestID does not use up the id.
+// It draws other random numbers than the real call, so that a caller cannot preview them.
 func DryRun() CallOption { return callOptionFunc(func(o *callOptions) { o.dryRun = true }) }
 
 // Optimistic runs the function on a snapshot of its key or group, concurrently with other writes to the range.

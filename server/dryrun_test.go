@@ -69,9 +69,9 @@ func TestDryRun(t *testing.T) {
 
 				real, err := f.Do(ctx, group, 3, opts...)
 				require.NoError(t, err)
-				require.Equal(t, first.Value, real.Value)
+				require.NotEqual(t, first.Value, real.Value, "a dry run does not reveal the numbers of the real call")
 				require.Empty(t, real.Writes)
-				require.Equal(t, map[string]string{"g/n": first.Value, "g/z": "z"}, contents(t, ks), "the real call runs after its dry runs")
+				require.Equal(t, map[string]string{"g/n": real.Value, "g/z": "z"}, contents(t, ks), "the real call runs after its dry runs")
 				retried, err := f.Do(ctx, group, 3, opts...)
 				require.NoError(t, err)
 				require.Equal(t, real, retried)

@@ -95,14 +95,15 @@ func TestSharedAccessNeedsItsVersion(t *testing.T) {
 		ctx, o := t.Context(), testOptions(t, t.TempDir())
 		o.supports = version.Sharing - 1
 		db := openClient(t, []*node{startNode(t, o)})
-		_, err := db.Auth().CreateUser(ctx, "u", client.Grant{Permission: client.PermissionRead, Keyspace: "*"})
+		auth := db.Auth().Preparing()
+		_, err := auth.CreateUser(ctx, "u", client.Grant{Permission: client.PermissionRead, Keyspace: "*"})
 		require.NoError(t, err)
-		_, err = db.Auth().CreateMonitorToken(ctx, "u", 0)
+		_, err = auth.CreateMonitorToken(ctx, "u", 0)
 		require.ErrorContains(t, err, "needs cluster version 13")
 		for _, g := range []client.Grant{
 			api.MonitorGrant(""), {Permission: client.PermissionRead, Keyspace: "a*"}, {Permission: client.PermissionExecute, Keyspace: "a", Function: "f*"},
 		} {
-			_, err = db.Auth().Grant(ctx, "u", g)
+			_, err = auth.Grant(ctx, "u", g)
 			require.ErrorContains(t, err, "needs cluster version 13", g)
 		}
 		for v := range byte(12) {
