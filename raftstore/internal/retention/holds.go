@@ -48,7 +48,7 @@ type Holds struct {
 	restored []sample
 	// unsure is set from AwaitResume until Resume.
 	unsure bool
-	undone   []Interval
+	undone []Interval
 	// checkpoint is the sequence of the newest checkpoint. discard never exceeds it, because recovery goes back to it.
 	checkpoint ids.Seq
 	// permitted is the discard sequence that the newest checkpoint names. discard never exceeds it either, because
