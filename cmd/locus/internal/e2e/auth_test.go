@@ -47,6 +47,24 @@ func TestPermissions(t *testing.T) {
 	})
 }
 
+// TestPendingRevocation: a script must not believe that access has ended while a node can still allow it.
+func TestPendingRevocation(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		s := secured{Cluster: locustest.New(t, locustest.Nodes(3), locustest.Permissions())}
+		env := s.withCertificate(t, locustest.Admin)
+		succeeds(t, env, "user create ann")
+		s.Partition(s.Nodes[2])
+		time.Sleep(10 * time.Second)
+		require.Contains(t, succeeds(t, env, "grant read -k default --to ann").err, "pending on s")
+		for _, line := range []string{"revoke read -k default --from ann", "user remove ann"} {
+			got := locus(t, env, strings.Fields(line)...)
+			require.Equal(t, cli.StatusFailed, got.code, line)
+			require.Contains(t, got.err, "the change is stored, but pending on s")
+		}
+		require.NotContains(t, succeeds(t, env, "user list").out, "ann")
+	})
+}
+
 var countRecords = udf.Range("count-records", udf.Aggregate[any, int, int]{
 	Init:   func(any) (int, error) { return 0, nil },
 	Add:    func(_ context.Context, n int, b udf.Batch) (int, error) { return n + b.Len(), nil },

@@ -41,7 +41,7 @@ func enable(env *cli.Env) *cobra.Command {
 				return err
 			}
 			warnOfLockOut(ctx, env, db, admin)
-			return printChange(env, change, "permissions are enabled; %q administers the cluster", admin)
+			return printRevocation(env, change, "permissions are enabled; %q administers the cluster", admin)
 		}, required("--admin NAME", admin)
 	})
 	return c
@@ -128,12 +128,24 @@ func printChange(env *cli.Env, change client.AuthChange, format string, args ...
 	return env.PrintResult(changeJSON{change.Pending}, format+"\n", args...)
 }
 
-func warnOfPending(env *cli.Env, change client.AuthChange) {
-	stores := lists.Map(change.Pending, func(id client.StoreID) string { return fmt.Sprintf("s%d", uint64(id)) })
-	if len(stores) > 0 {
-		warn(env, "the change is pending on %s: a node applies the permissions that it knew until it reaches the placement driver",
-			strings.Join(stores, ", "))
+// printRevocation reports a change that takes access away. It fails if the access may still work through some node.
+func printRevocation(env *cli.Env, change client.AuthChange, format string, args ...any) error {
+	if err := env.PrintResult(changeJSON{change.Pending}, format+"\n", args...); err != nil || len(change.Pending) == 0 {
+		return err
 	}
+	return fmt.Errorf("%s; if such a node is running, stop it to end the access", describePending(change))
+}
+
+func warnOfPending(env *cli.Env, change client.AuthChange) {
+	if len(change.Pending) > 0 {
+		warn(env, "%s", describePending(change))
+	}
+}
+
+func describePending(change client.AuthChange) string {
+	stores := lists.Map(change.Pending, func(id client.StoreID) string { return fmt.Sprintf("s%d", uint64(id)) })
+	return fmt.Sprintf("the change is stored, but pending on %s: a node applies the permissions that it knew until it reaches the placement driver",
+		strings.Join(stores, ", "))
 }
 
 func warn(env *cli.Env, format string, args ...any) {

@@ -103,7 +103,7 @@ func revoke(ctx context.Context, f *grantFlags, db *client.DB, grants []client.G
 	if len(revoked) == 0 {
 		return failed
 	}
-	return errors.Join(failed, printChange(env, last, "revoked %s from %q", grantsText(revoked), user))
+	return errors.Join(failed, printRevocation(env, last, "revoked %s from %q", grantsText(revoked), user))
 }
 
 // warnOfRemaining names the other grants of a user that give some of the access that was to be revoked.

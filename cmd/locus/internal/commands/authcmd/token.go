@@ -131,7 +131,7 @@ func tokenRevoke(env *cli.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return printChange(env, change, "revoked token %s", args[0])
+				return printRevocation(env, change, "revoked token %s", args[0])
 			}, nil
 		}),
 	}

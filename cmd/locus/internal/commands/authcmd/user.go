@@ -56,7 +56,7 @@ func userRemove(env *cli.Env) *cobra.Command {
 			return err
 		}
 		warnOfJobs(ctx, env, db, name)
-		return printChange(env, change, "removed user %q", name)
+		return printRevocation(env, change, "removed user %q", name)
 	}))
 	return c
 }
