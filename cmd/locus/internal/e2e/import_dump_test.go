@@ -48,7 +48,7 @@ func TestImportDumps(t *testing.T) {
 			err         string
 			then        []then
 		}{
-			{"etcd.json", "--format etcd", "1 record had an etcd lease, and will not expire: the dump does not have its time to live; first /app/leader\n",
+			{"etcd.json", "--format etcd --partial", "1 record had an etcd lease, and will not expire: the dump does not have its time to live; first /app/leader\n",
 				[]then{{"get /app/mode", "fast"}, {"scan --hex --keys-only --start 62", "62696eff01"}}},
 			{"consul.json", "--format consul", "1 record had Consul flags", []then{{"get app/mode", "fast"}}},
 			{"consul.json", "--format consul --metadata", "instead of the values", []then{{"get app/mode", `{"flags":0}`}}},
@@ -133,6 +133,11 @@ func TestImportDumpLeavesOut(t *testing.T) {
 		got := locus(t, env, "import", dumpPath("pg.sql"), "--format", "pg_dump", "--table", "Files")
 		require.Equal(t, 1, got.code)
 		require.Contains(t, got.err, `dir "a" with name "b/c" and dir "a/b" with name "c" both make the key a/b/c; with --json-keys`)
+
+		got = locus(t, env, "import", dumpPath("etcd.json"), "--format", "etcd")
+		require.Equal(t, 1, got.code)
+		require.Contains(t, got.err, "key /app/leader, is left out: it has a lease")
+		require.Equal(t, "/app/mode\n", locus(t, env, "scan", "--keys-only", "--start", "/app/l", "--end", "/app/n").out)
 
 		got = locus(t, env, "import", dumpPath("etcd-limit.json"), "--format", "etcd", "--partial", "-o", "json")
 		var sum importcmd.ImportedJSON

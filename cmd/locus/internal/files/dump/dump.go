@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -196,6 +197,9 @@ func (r *Reader) Next() (Record, error) {
 		return Record{}, fmt.Errorf("record %d: %w", r.number, err)
 	}
 	rec.Number = r.number
+	if slices.Contains(rec.Lost, Lease) && !r.options.Partial {
+		rec.Unfit = errors.New("it has a lease, whose time to live the dump lacks; --partial imports it as a key that never expires")
+	}
 	if rec.Unfit == nil && len(rec.Value) > keys.MaxValueLen {
 		rec.Unfit = fmt.Errorf("the value has %d bytes, but the value size limit is %d", len(rec.Value), keys.MaxValueLen)
 	}

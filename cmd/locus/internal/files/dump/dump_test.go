@@ -93,12 +93,13 @@ func TestEtcd(t *testing.T) {
 	var indented bytes.Buffer
 	require.NoError(t, json.Indent(&indented, []byte(fixture(t, "etcd.json")), "", " "))
 	for _, dump := range []string{fixture(t, "etcd.json"), indented.String(), fixture(t, "etcd-empty.json") + fixture(t, "etcd.json")} {
-		got := mustRead(t, dump, o)
+		got := mustRead(t, dump, Options{Format: Etcd, Partial: true})
 		require.Equal(t, want, got.values)
 		require.Equal(t, []string{"/app/leader lease"}, got.lost)
+		require.NotContains(t, mustRead(t, dump, o).values, "/app/leader", "it would never expire")
 	}
 	require.Empty(t, mustRead(t, fixture(t, "etcd-empty.json"), o).values)
-	require.Len(t, mustRead(t, fixture(t, "etcd-limit.json"), Options{Format: Etcd, Rows: 2}).values, 2)
+	require.Len(t, mustRead(t, fixture(t, "etcd-limit.json"), Options{Format: Etcd, Rows: 2, Partial: true}).values, 2)
 
 	for dump, want := range map[string]string{
 		fixture(t, "etcd-limit.json"):     "incomplete: it has 3 of 4 keys",
@@ -158,6 +159,7 @@ func TestTruncated(t *testing.T) {
 		"mongo.bson": {Format: MongoDump}, "pg-data-only.sql": {Format: Postgres, Keys: NoKeys},
 	} {
 		dump := fixture(t, name)
+		o.Partial = true
 		whole := mustRead(t, dump, o).values
 		end := len(strings.TrimRight(dump, "\n"))
 		if o.Format == Postgres {
