@@ -162,23 +162,6 @@ func with(ctx context.Context, db *client.DB, o Options, f func(*run) error) (Re
 	return r.report, err
 }
 
-// filter compiles the condition with the types that its table declares at present.
-func (r *run) filter(ctx context.Context) (*operators.Filter, error) {
-	name := cmp.Or(r.Table, r.Keyspace)
-	if member := operators.RequirementsOf(&operators.Query{Where: r.Where}).Table; member != "" {
-		name = r.Keyspace + ":" + member
-	}
-	oneTable := r.owners.ofTables && (name != r.Keyspace || !partitioned(r.keyspace))
-	if !oneTable || r.Where == r.jobWhere {
-		return operators.NewFilter(r.Where)
-	}
-	types, err := tables.TypesOf(name, tableclient.Reader(ctx, r.db).Get)
-	if err != nil {
-		return nil, err
-	}
-	return operators.NewFilter(operators.WithTypes(r.Where, types))
-}
-
 func (o Options) validate() error {
 	switch keyspace, _, _ := strings.Cut(o.Table, ":"); {
 	case o.At == 0 && o.Source == nil:

@@ -15,7 +15,7 @@ const maxPatternWork = 32 << 20
 // Filter selects the records that a job changes. It is not safe for concurrent use.
 type Filter struct {
 	where     *compiled
-	fields    bool // the condition names a field of the value
+	fields    []string
 	extractor *columns.Extractor
 	frame     frame
 }
@@ -37,8 +37,15 @@ func NewFilter(where string) (*Filter, error) {
 	if len(s.remarks) > 0 {
 		return nil, &api.InvalidArgumentError{Reason: "where: " + s.remarks[0]}
 	}
-	return &Filter{where: p.where, fields: len(s.namedFields) > 0, extractor: columns.NewExtractor(s.fields)}, nil
+	filter := &Filter{where: p.where, extractor: columns.NewExtractor(s.fields)}
+	for _, f := range s.namedFields {
+		filter.fields = append(filter.fields, f.name())
+	}
+	return filter, nil
 }
+
+// Fields returns the fields of the value that the condition names, as api.QueryMissing writes them.
+func (f *Filter) Fields() []string { return f.fields }
 
 // Match reports whether the condition is true of a record with a user's key. It is false if any operation has met a value
 // of the wrong type. A query takes such a value for null and says so, but a job would have deleted the record by then.
@@ -53,7 +60,7 @@ func (f *Filter) Match(key, value []byte) (bool, error) {
 	if r.patternWork > maxPatternWork {
 		return false, &api.LimitError{What: "work of the condition's patterns on one record (bytes times instructions)", Limit: maxPatternWork, Got: r.patternWork}
 	}
-	return fits && f.frame.mistypedRows == 0 && !(f.fields && damaged(value)), nil
+	return fits && f.frame.mistypedRows == 0 && !(len(f.fields) > 0 && damaged(value)), nil
 }
 
 // damaged reports whether a value begins as an object of JSON, but is none.

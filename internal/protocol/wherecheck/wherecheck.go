@@ -2,7 +2,7 @@
 // "staus == null" is true of every record, and `until < "2026-01-01"` is true of "2 Jan 2030".
 //
 // Such a condition is valid, so only the data shows the mistake. Each doubt is settled by a search that ends at the first
-// record that it finds. Nodes check the conditions of jobs, and clients those by which they delete from a table.
+// record that it finds. Nodes check the conditions of jobs, and clients those of rewinds and of deletions from a table.
 package wherecheck
 
 import (
