@@ -35,7 +35,7 @@ var backupRow = &row{
 		endedActivity: goesOn,
 		merge:         goesOn,
 		erasure:       goesOn,
-		dayApart:      endsWith("history expires"),
+		dayApart:      goesOnOrEndsWith("history expires"),
 	},
 }
 

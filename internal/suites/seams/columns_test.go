@@ -276,7 +276,8 @@ var erasure = &column{
 }
 
 // dayApart cuts the rows' programs off for a day, while world.admin can still write. The node runs at both ends of that
-// day, so the programs return to a cluster that has ended their holds and sessions, and discarded old versions.
+// day, so the programs return to a cluster that has ended their sessions and timed holds. It keeps old versions for the
+// sink and the continuous backup, so the other readers lose theirs only if they run without those rows.
 //
 // Waiting clients would cost minutes of CPU in a fake day. So only minutes of it pass, and the wall clocks of the hosts
 // skip the rest. The programs' timers and time.Now miss that part, much as if their machine had been suspended.

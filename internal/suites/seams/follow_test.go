@@ -33,7 +33,7 @@ var followRow = &row{
 		endedActivity: goesOn,
 		merge:         goesOn,
 		erasure:       goesOn,
-		dayApart:      goesOn, // after a gap
+		dayApart:      goesOn,
 	},
 }
 

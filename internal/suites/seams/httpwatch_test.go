@@ -42,7 +42,7 @@ var httpWatchRow = &row{
 		endedActivity: goesOn, // an EventSource reconnects after the failure
 		merge:         goesOn,
 		erasure:       goesOn,
-		dayApart:      endsWith("timestamp_unavailable"),
+		dayApart:      goesOnOrEndsWith("timestamp_unavailable"),
 	},
 }
 

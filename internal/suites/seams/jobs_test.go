@@ -23,7 +23,7 @@ func jobExpectations(recovered expectation) expectations {
 		fullDisk:      goesOn,
 		quota:         goesOn,
 		rateLimit:     goesOn,
-		revokedGrant:  goesOn,
+		revokedGrant:  endsWith("paused.*lacks the permission"),
 		expiredToken:  goesOn,
 		endedActivity: goesOn,
 		merge:         goesOn,

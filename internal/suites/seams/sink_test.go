@@ -35,7 +35,7 @@ var sinkRow = &row{
 		endedActivity: endsWith("was ended by"),
 		merge:         goesOn,
 		erasure:       goesOn,
-		dayApart:      endsWith(`is paused until .*--existing.*history expires`),
+		dayApart:      goesOn,
 	},
 }
 

@@ -30,7 +30,7 @@ var watchRow = &row{
 		endedActivity: endsWith("was ended by"),
 		merge:         goesOn,
 		erasure:       goesOn,
-		dayApart:      endsWith("history expires"),
+		dayApart:      goesOnOrEndsWith("history expires"),
 	},
 }
 
