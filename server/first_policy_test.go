@@ -25,8 +25,8 @@ func openAs(t *testing.T, n *node, ca authority, user string) (*client.DB, error
 	return db, err
 }
 
-// TestNewClusterEnforcesPermissions: with TLS and no other option, a user gets only what was granted, on every node and
-// on the HTTP port. Otherwise a grant succeeds, and its user reads everything.
+// TestNewClusterEnforcesPermissions: with TLS and no other option, a user gets only what was granted, on every node.
+// Otherwise a grant succeeds, and its user reads everything.
 func TestNewClusterEnforcesPermissions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +59,22 @@ func TestNewClusterEnforcesPermissions(t *testing.T) {
 		for method, err := range nodeCalls(ctx, t, webServer) {
 			require.ErrorIs(t, err, client.ErrPermission, "another server certificate of the CA calls %s", method)
 		}
-		checkLoopbackPort(t, first, root)
+	})
+}
+
+// TestLoopbackPortEnforcesPermissions: the HTTP port of a secure node is guarded also if it listens on loopback.
+// The node is alone, so that it stays ready: a founder that is joined in its first second may hand over all of its
+// leases at once, because no other node has confirmed its clock yet (rule C4).
+func TestLoopbackPortEnforcesPermissions(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ca := newAuthority(t, t.TempDir(), "ca")
+		n := startNode(t, secureOptions(t, t.TempDir(), ca.issue(t, t.TempDir(), "node", likeLocusCert)))
+		root, err := openAs(t, n, ca, "root")
+		require.NoError(t, err)
+		_, err = root.Auth().CreateUser(t.Context(), "bob", readPublic)
+		require.NoError(t, err)
+		checkLoopbackPort(t, n, root)
 	})
 }
 
