@@ -34,6 +34,7 @@ type SinkState struct {
 	Restart       uint64                 `protobuf:"varint,7,opt,name=restart,proto3" json:"restart,omitempty"`                  // Job.restart when the position was saved
 	Pending       uint64                 `protobuf:"varint,8,opt,name=pending,proto3" json:"pending,omitempty"`                  // timestamp of the oldest change that the owner is sending; 0: none
 	WaitsFor      string                 `protobuf:"bytes,9,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // why the receiver has not taken it
+	Claimant      string                 `protobuf:"bytes,10,opt,name=claimant,proto3" json:"claimant,omitempty"`                // who has claimed the sink last, in the form of a job's owner; from cluster version 22
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -127,6 +128,13 @@ func (x *SinkState) GetPending() uint64 {
 func (x *SinkState) GetWaitsFor() string {
 	if x != nil {
 		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *SinkState) GetClaimant() string {
+	if x != nil {
+		return x.Claimant
 	}
 	return ""
 }
@@ -495,7 +503,7 @@ var File_locus_v1_sinks_proto protoreflect.FileDescriptor
 
 const file_locus_v1_sinks_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/sinks.proto\x12\blocus.v1\x1a\x13locus/v1/jobs.proto\x1a\x14locus/v1/types.proto\"\xf6\x01\n" +
+	"\x14locus/v1/sinks.proto\x12\blocus.v1\x1a\x13locus/v1/jobs.proto\x1a\x14locus/v1/types.proto\"\x92\x02\n" +
 	"\tSinkState\x12\x18\n" +
 	"\acreated\x18\x01 \x01(\x04R\acreated\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x18\n" +
@@ -505,7 +513,9 @@ const file_locus_v1_sinks_proto_rawDesc = "" +
 	"\bposition\x18\x06 \x01(\fR\bposition\x12\x18\n" +
 	"\arestart\x18\a \x01(\x04R\arestart\x12\x18\n" +
 	"\apending\x18\b \x01(\x04R\apending\x12\x1b\n" +
-	"\twaits_for\x18\t \x01(\tR\bwaitsFor\"q\n" +
+	"\twaits_for\x18\t \x01(\tR\bwaitsFor\x12\x1a\n" +
+	"\bclaimant\x18\n" +
+	" \x01(\tR\bclaimant\"q\n" +
 	"\x10ClaimSinkRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12\x18\n" +

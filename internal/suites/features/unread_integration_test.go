@@ -96,6 +96,59 @@ func TestY4AStoppedSinkLosesNothing(t *testing.T) {
 	})
 }
 
+// Rule Y4: a sink from before permissions has no owner, so several users can run it in turn. It keeps only the hold of
+// the last one. Otherwise the other holds would keep all history until the job ends, although the sink is up to date.
+func TestY4ASinkThatChangesHandsKeepsOneHold(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx := simnet.Context(t)
+		c := locustest.New(t, locustest.Permissions())
+
+		// claim takes the sink over as another process would, and returns the function that saves the present position.
+		claim := func(db *client.DB) (save func()) {
+			ks := db.Keyspace("default")
+			s, err := ks.OpenSink(ctx, "crm", ks.All(), client.SinkOptions{Lease: time.Second})
+			require.NoError(t, err)
+			_, status, err := s.Claim(ctx)
+			require.NoError(t, err)
+			require.True(t, status.Owner)
+			return func() {
+				watcher, err := ks.Watch(ctx, ks.All())
+				require.NoError(t, err)
+				defer watcher.Close()
+				_, err = s.Report(ctx, client.SinkReport{Position: watcher.Position()})
+				require.NoError(t, err)
+			}
+		}
+		holders := func() (users []string) {
+			time.Sleep(time.Minute)
+			report, err := c.DB.Activities(ctx, client.ActivityFilter{Kind: client.ActivityHold})
+			require.NoError(t, err)
+			for _, hold := range report.Activities {
+				users = append(users, hold.Owner)
+			}
+			return users
+		}
+
+		_, err := c.DB.Auth().Disable(ctx)
+		require.NoError(t, err)
+		claim(c.DB)()
+		require.Len(t, holders(), 1)
+		_, err = c.DB.Auth().Enable(ctx, locustest.Admin)
+		require.NoError(t, err)
+
+		ann := c.User(t, "ann", client.Grant{Permission: client.PermissionRead, Keyspace: "default"})
+		claim(ann)()
+		require.Equal(t, []string{"ann"}, holders())
+		save := claim(c.DB)
+		require.Equal(t, []string{"ann"}, holders(), "until the administrator's process has a hold")
+		save()
+		require.Equal(t, []string{locustest.Admin}, holders())
+		claim(ann)()
+		require.Equal(t, []string{"ann"}, holders())
+	})
+}
+
 // Rule Y4: the position of a continuous backup has a deadline only if its user sets one.
 func TestY4AStoppedBackupLosesNothing(t *testing.T) {
 	inIdleWorld(t, func(w *world) {

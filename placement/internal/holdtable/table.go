@@ -107,10 +107,10 @@ func (t *Table) Frontier() []*locuspb.Held {
 }
 
 // Namesakes returns the ids of the other holds with the name and the user of h. Owners that are no users share their
-// names with everybody, because a process may be restarted on another host, or as a user once permissions are enabled.
+// names, because a process may be restarted on another host.
 func (t *Table) Namesakes(h *locuspb.Hold) (ids []string) {
 	for _, other := range t.byTime {
-		sameUser := other.Holder == h.Holder || !share.IsUser(other.Holder)
+		sameUser := other.Holder == h.Holder || !share.IsUser(other.Holder) && !share.IsUser(h.Holder)
 		if h.Name != "" && other.Name == h.Name && sameUser && other != h && !h.Position && !other.Position {
 			ids = append(ids, string(other.Id))
 		}

@@ -223,7 +223,7 @@ func (h *Host) Run(ctx context.Context) {
 	})
 	h.worker.wg.Go(func() {
 		for range retry.Ticks(ctx, sinkHoldScan) {
-			h.releaseEndedSinks(ctx)
+			h.releaseSinkHolds(ctx)
 		}
 	})
 	for range retry.Pace(ctx, jobScan) {

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 	"github.com/locuskv/locus/server/jobs"
 )
@@ -45,6 +46,9 @@ func (h *Host) ClaimSink(ctx context.Context, by jobcatalog.Caller, req *locuspb
 			state.Sequence = 0
 			state.Pending = 0
 			state.WaitsFor = ""
+			if h.Gate.Version() >= version.SafeDefaults {
+				state.Claimant = by.Owner
+			}
 		}
 		state.Deadline = max(state.Deadline, uint64(now.Add(time.Duration(req.LeaseMs)*time.Millisecond)))
 		return true
