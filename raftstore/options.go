@@ -215,8 +215,8 @@ type Options struct {
 	Dormant func(ids.KeyspaceID) bool
 	// Dropped reports whether a keyspace is known to have been dropped (rule L50). It must not wait. Default: none is.
 	Dropped func(ids.KeyspaceID) bool
-	// DriverTerm returns the term of the placement driver that the node has last heard from. REQUIRES: it is set if Dropped is.
-	DriverTerm func() uint64
+	// DriverAnswers counts the answers to the node's heartbeats that Dropped reflects. REQUIRES: it is set if Dropped is.
+	DriverAnswers func() uint64
 	// ReclaimKeys is the least number of deleted keys for which the store makes the engine rewrite its files, after the
 	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
 	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.

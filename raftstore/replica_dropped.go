@@ -14,20 +14,21 @@ import (
 // dropFence tells a leaseholder that is cut off from the placement driver that its keyspace was dropped (rule L50). A
 // follower's report is noted before Raft counts its response, and so before the entry that it confirms is acknowledged.
 //
-// A report lapses when the node hears of another driver term, because "locus recover" can undo a drop.
+// A report lapses when the driver has answered a later heartbeat without the drop. "locus recover" can undo a drop, and
+// the follower may hear of that after the leaseholder.
 type dropFence struct {
 	report atomic.Pointer[dropReport] // nil: no follower has reported a drop
 }
 
 type dropReport struct {
 	keyspace ids.KeyspaceID
-	current  func() bool // reports whether the driver term is still that of the report
+	current  func() bool // reports whether the report has not lapsed
 }
 
 // note records a follower's report.
 func (f *dropFence) note(o *Options, keyspace ids.KeyspaceID) {
-	term := o.DriverTerm()
-	f.report.Store(&dropReport{keyspace, func() bool { return o.DriverTerm() == term }})
+	later := o.DriverAnswers() + 2 // the next answer may be to a heartbeat from before the drop
+	f.report.Store(&dropReport{keyspace, func() bool { return o.DriverAnswers() < later || o.Dropped(keyspace) }})
 }
 
 // droppedKeyspace returns the id of the keyspace in which a range begins, if that was dropped. Otherwise it returns 0.

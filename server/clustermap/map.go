@@ -45,6 +45,7 @@ type Map struct {
 // state is one immutable version of the whole map. Versions share the parts of their trees that have not changed.
 type state struct {
 	version      uint64
+	answers      uint64 // see Answers
 	position     *locuspb.MapPosition
 	ranges       ranges
 	keyspaces    catalog
@@ -97,6 +98,9 @@ func (m *Map) Apply(r *locuspb.HeartbeatResponse) (current bool) {
 		if !p.MoreKeyspaces { // rule L33
 			next.keyspaces, m.incoming = *m.incoming, nil
 		}
+	}
+	if !p.GetMoreKeyspaces() {
+		next.answers++
 	}
 	if r.FunctionsTag == 0 || r.FunctionsTag != next.functionsTag { // otherwise the answer leaves the list out
 		next.functions = r.Functions
@@ -180,8 +184,8 @@ func (m *Map) wouldChange(routes []api.Route) bool {
 // Version returns the version of the map that the driver sent last.
 func (m *Map) Version() uint64 { return m.load().version }
 
-// DriverTerm returns the term of the placement driver whose map this is.
-func (m *Map) DriverTerm() uint64 { return m.Version() >> 32 }
+// Answers counts the answers of the placement driver that have left the keyspaces up to date.
+func (m *Map) Answers() uint64 { return m.load().answers }
 
 // Locate finds the piece that holds a key.
 func (m *Map) Locate(key []byte) (Piece, bool) { return m.load().ranges.locate(key) }
