@@ -1,22 +1,30 @@
 package raftstore
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 )
 
 // crowded is an engine that reports excess versions.
 type crowded struct {
 	rewriting
-	excess ids.Seq
+	excess, farInExcess ids.Seq
 }
 
-func (e *crowded) ExcessVersions() ids.Seq { return e.excess }
+func (e *crowded) ExcessVersions(multiple int) ids.Seq {
+	if multiple > 1 {
+		return e.farInExcess
+	}
+	return e.excess
+}
 
 // wideCluster is a heldCluster with a window of ten minutes, which has written for a minute.
 type wideCluster struct {
@@ -95,4 +103,26 @@ func TestC18AMergeDoesNotPreventHolds(t *testing.T) {
 	c.n.SetWindow(0)
 	c.write(10)
 	c.shows("held, while the window is narrowed", 5)
+}
+
+// Rule Y4: a busy key shortens the history of a stopped reader only when it has too many versions. Earlier writes to
+// other keys do not count.
+//
+// *Breaks:* a backup is stopped during an import, and loses its changes as soon as a counter has become busy.
+func TestY4ABusyKeyLimitsOnlyItsOwnVersions(t *testing.T) {
+	c := newWideCluster(t)
+	c.n.Retain([]Hold{{Timestamp: c.at[30], Deadline: hlc.Max}})
+	for i := range 100 {
+		c.ok(testRange, put(fmt.Sprint("import/", i), strings.Repeat("v", 10<<10)))
+	}
+	c.write(30)
+
+	c.engine.excess = c.n.holds.SeqAt(c.at[70])
+	c.write(4)
+	c.shows("held, beside a busy key", 30)
+
+	c.engine.farInExcess = c.n.holds.SeqAt(c.at[65])
+	c.write(4)
+	c.refuses("held, but far in excess", 30)
+	c.shows("held from the floor", 67)
 }

@@ -59,12 +59,15 @@ func (s *Store) affordedWindow() time.Duration {
 func (s *Store) collectedWindow(now hlc.Timestamp) time.Duration {
 	var from, crowded hlc.Timestamp // of the history that the store has room for
 	if e, ok := s.engine.(engine.Crowded); ok {
-		if upTo := e.ExcessVersions(); upTo > s.holds.Discarded() {
+		if upTo := e.ExcessVersions(1); upTo > s.holds.Discarded() {
 			from, crowded = s.holds.TimeOf(upTo, now), s.holds.TimeBelow(upTo)
+			if upTo := e.ExcessVersions(crowding); upTo > s.holds.Discarded() {
+				s.holds.RaiseFloor(min(s.holds.TimeBelow(upTo), now.Add(-s.opts.Retention)))
+			}
 		}
 	}
 	s.budget.crowdedFrom.Store(uint64(crowded))
-	s.holds.LimitUnread(s.budget.bytes(s), now.Add(-s.opts.Retention))
+	s.holds.LimitUnread(s.opts.UnreadBudget(), now.Add(-s.opts.Retention))
 
 	if s.opts.DiskNearlyFull() {
 		s.holds.Yield(now.Add(-s.opts.Retention))

@@ -79,9 +79,13 @@ type unreadBudget struct {
 	slowestJob atomic.Value
 }
 
-// bytes returns Options.UnreadBudget, or less if the engine would get too many versions of one key within it.
+// crowding is the multiple of engine.Tuning.KeyBytes up to which the versions of one key are kept for readers. That is
+// 1 GiB, a quarter of what a table can have.
+const crowding = 8
+
+// bytes returns Options.UnreadBudget, or less if the engine would get too many versions of one key within it. That
+// estimate assumes a steady workload, so it serves only for an early report.
 func (b *unreadBudget) bytes(s *Store) int64 {
-	const crowding = 8 // times engine.Tuning.KeyBytes is 1 GiB, a quarter of what a table can have
 	budget := s.opts.UnreadBudget()
 	if from := hlc.Timestamp(b.crowdedFrom.Load()); from != 0 {
 		return min(budget, crowding*s.holds.WrittenSince(from))

@@ -38,15 +38,16 @@ func testExcessVersions(t *testing.T, codec Compression) {
 		require.NoError(t, e.flush(t.Context()))
 	}
 	overwrite(limit * 3 / 4)
-	require.Zero(t, e.ExcessVersions())
+	require.Zero(t, e.ExcessVersions(1))
 
 	overwrite(limit * 3 / 4)
-	require.InEpsilon(t, uint64(e.MaxSeq()/3), uint64(e.ExcessVersions()), 0.1, "in level 0")
+	require.InEpsilon(t, uint64(e.MaxSeq()/3), uint64(e.ExcessVersions(1)), 0.1, "in level 0")
 	rewrite(t, e)
-	require.InEpsilon(t, uint64(e.MaxSeq()/3), uint64(e.ExcessVersions()), 0.1, "in one table")
+	require.InEpsilon(t, uint64(e.MaxSeq()/3), uint64(e.ExcessVersions(1)), 0.1, "in one table")
+	require.Zero(t, e.ExcessVersions(2))
 
 	e.SetDiscard(e.MaxSeq() / 2)
 	overwrite(valueBytes)
 	rewrite(t, e)
-	require.Zero(t, e.ExcessVersions())
+	require.Zero(t, e.ExcessVersions(1))
 }

@@ -94,7 +94,7 @@ func sweepReadsOf(t *testing.T, codec engine.Compression, n int) {
 				e.ForgetDamage()
 			}
 		}
-		assert.Zero(t, e.ExcessVersions())
+		assert.Zero(t, e.ExcessVersions(1))
 		repair.write(t, s.newer)
 	}
 	t.Log(len(damages), "patches")

@@ -184,9 +184,9 @@ func (e *Engine) Erase(ctx context.Context, seq ids.Seq, progress func(left int6
 func (e *Engine) UncompressedSize() int64 { return engine.UncompressedSize(e.base) }
 
 // ExcessVersions implements engine.Crowded.
-func (e *Engine) ExcessVersions() ids.Seq {
+func (e *Engine) ExcessVersions(multiple int) ids.Seq {
 	if base, ok := e.base.(engine.Crowded); ok {
-		return base.ExcessVersions()
+		return base.ExcessVersions(multiple)
 	}
 	return 0
 }

@@ -37,10 +37,15 @@ func (h *Holds) LimitUnread(budget int64, latest hlc.Timestamp) {
 	all := h.samples()
 	i := sort.Search(len(all), func(i int) bool { return all[len(all)-1].written-all[i].written <= budget })
 	if i > 0 {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.floor = max(h.floor, min(all[i].ts, latest))
+		h.RaiseFloor(min(all[i].ts, latest))
 	}
+}
+
+// RaiseFloor gives up the changes below a timestamp, also if their readers need them.
+func (h *Holds) RaiseFloor(to hlc.Timestamp) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.floor = max(h.floor, to)
 }
 
 // Floor returns the timestamp below which no changes are kept for their readers, because the budget was used up.

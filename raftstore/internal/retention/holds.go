@@ -65,7 +65,7 @@ type Holds struct {
 	mergeFloor hlc.Timestamp
 	// yieldTo is the argument of the last call of Yield.
 	yieldTo hlc.Timestamp
-	// floor is the result of LimitUnread, and writtenBefore the bytes that earlier processes have applied.
+	// floor is the result of Floor, and writtenBefore the bytes that earlier processes have applied.
 	floor         hlc.Timestamp
 	writtenBefore int64
 }
