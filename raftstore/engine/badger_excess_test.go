@@ -45,8 +45,11 @@ func testExcessVersions(t *testing.T, codec Compression) {
 	rewrite(t, e)
 	require.InEpsilon(t, uint64(e.MaxSeq()/3), uint64(e.ExcessVersions(1)), 0.1, "in one table")
 	require.Zero(t, e.ExcessVersions(2))
+	overwrite(limit)
+	rewrite(t, e)
+	require.InEpsilon(t, uint64(e.MaxSeq()/5), uint64(e.ExcessVersions(2)), 0.1, "beyond a multiple of the limit")
 
-	e.SetDiscard(e.MaxSeq() / 2)
+	e.SetDiscard(e.MaxSeq() * 3 / 4)
 	overwrite(valueBytes)
 	rewrite(t, e)
 	require.Zero(t, e.ExcessVersions(1))

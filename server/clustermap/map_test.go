@@ -206,3 +206,17 @@ func TestDroppedStaysDropped(t *testing.T) {
 		require.Equal(t, uint32(4), named(&m))
 	}
 }
+
+// Rule L50: a report of a drop lapses after some answers, so only those count that would have shown the drop.
+func TestOnlyCurrentAndCompleteAnswersCount(t *testing.T) {
+	var m Map
+	m.Apply(&locuspb.HeartbeatResponse{MapVersion: 5})
+	require.EqualValues(t, 1, m.Answers())
+
+	m.Apply(&locuspb.HeartbeatResponse{MapVersion: 4})
+	require.EqualValues(t, 1, m.Answers(), "after the answer of a replaced driver")
+	m.Apply(&locuspb.HeartbeatResponse{MapVersion: 5, Page: &locuspb.MapPage{MoreKeyspaces: true}})
+	require.EqualValues(t, 1, m.Answers(), "after a part of the keyspaces")
+	m.Apply(&locuspb.HeartbeatResponse{MapVersion: 5, Page: &locuspb.MapPage{}})
+	require.EqualValues(t, 2, m.Answers())
+}
