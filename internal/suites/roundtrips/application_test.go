@@ -113,6 +113,9 @@ func TestApplication(t *testing.T) {
 				got.farthest = max(got.farthest, row.farthest)
 				got.fromGo = max(got.fromGo, row.fromGo)
 			}
+			if row.workload == "reserve" { // its entries are an upper limit, because some of them may be batched
+				got.entries = max(got.entries, row.entries)
+			}
 			assert.Equal(t, row.cost, got, row.name)
 		}
 		require.Empty(t, w.misplaced(t), "leases have moved, so the counts mean little")
@@ -153,11 +156,14 @@ type samples struct {
 // sample adds the counts of an operation on idle ranges to idle, and the lowest of its repetitions to steady.
 // Some repetitions also renew a range's ceiling, which depends on the time and not on the number of operations.
 func (w *world) sample(t *testing.T, do tableload.Client, workload string, steady, idle *samples) {
-	once := func(s *samples) {
+	run := func() {
 		w.inserted++
 		want := size.Answer(strings.Replace(workload, "widePage", "page", 1), w.inserted%int(size))
-		before, began := w.entries(t), time.Now()
 		require.NoError(t, do(w.ctx, workload, want), workload)
+	}
+	once := func(s *samples) {
+		before, began := w.entries(t), time.Now()
+		run()
 		s.trips = append(s.trips, math.Round(2*float64(time.Since(began))/float64(shortTrip))/2)
 		time.Sleep(3 * shortTrip) // a transaction releases its locks after the response
 		s.entries = append(s.entries, w.entries(t)-before)
@@ -171,8 +177,24 @@ func (w *world) sample(t *testing.T, do tableload.Client, workload string, stead
 	for range 3 * len(w.cluster.Nodes) { // the Go client uses the gateways in turn
 		once(&all)
 	}
+	if workload != "sale" && workload != "reserve" {
+		all.entries = append(all.entries, w.entriesOfRead(t, run))
+	}
 	steady.trips = append(steady.trips, slices.Min(all.trips))
 	steady.entries = append(steady.entries, slices.Min(all.entries))
+}
+
+// entriesOfRead counts the log entries of a read that renews no ceiling. With delays, the ranges of a wide read can fall
+// out of step, so that every repetition renews some. Here one read renews all, and the next one follows at once.
+func (w *world) entriesOfRead(t *testing.T, read func()) int {
+	time.Sleep(time.Second) // the pending renewals are made, and the next ones become due
+	w.delay(0)
+	read()
+	before := w.entries(t)
+	w.delay(0) // entries has delayed the client's links again
+	read()
+	w.delay(shortTrip)
+	return w.entries(t) - before
 }
 
 // entries returns the number of log entries that all nodes have proposed. It takes no fake time.

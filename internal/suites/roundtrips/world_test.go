@@ -61,6 +61,12 @@ func (w *world) spread(t *testing.T, roundTrip time.Duration) {
 		}
 		time.Sleep(2 * time.Second) // for the heartbeats that report the leases
 	}
+	w.delay(roundTrip)
+}
+
+// delay sets the round trip of all links.
+func (w *world) delay(roundTrip time.Duration) {
+	c := w.cluster
 	for i, a := range c.Nodes {
 		c.ClientLink(a).Delay(roundTrip / 2)
 		for _, b := range c.Nodes[:i] {
