@@ -77,5 +77,6 @@ func TestReleasedTypeScript(t *testing.T) {
 	sources := clustertest.ReleasedSources(t)
 	suite := filepath.Join(sources, "cmd/locus/internal/build/jsbuild")
 	tests := compile(t, "./testdata/typescript", suite, "engine.go", "adapter.wasm", "main_test.go", "sdk_test.go")
-	require.Contains(t, run(t, suite, tests, "-test.v", "-builder", clustertest.Released(t)), "--- PASS: TestProcedures ")
+	out := run(t, suite, tests, "-test.v", "-test.skip=^TestScansOfLargeRecords$", "-builder", clustertest.Released(t))
+	require.Contains(t, out, "--- PASS: TestProcedures ")
 }

@@ -41,6 +41,9 @@ func Build(ctx context.Context, entry string, _ Options) (Built, error) {
 	return Built{module, append(sources, "testdata/settings.json")}, err
 }
 
+// This replaces the release's own run of the test, whose view can exceed its time limit on a busy machine.
+func TestLargeRecordsInFakeTime(t *testing.T) { synctest.Test(t, TestScansOfLargeRecords) }
+
 // The release's tests use the sandbox without a node.
 func TestOnANode(t *testing.T) {
 	module := testModule(t)

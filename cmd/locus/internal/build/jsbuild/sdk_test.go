@@ -8,6 +8,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -136,12 +137,16 @@ func TestViews(t *testing.T) {
 }
 
 // A page of large records ends early, and reads little beyond its end. A whole page would exceed the limit on the bytes
-// of one operation, or the view's fuel.
+// of one operation, or the view's fuel. The test runs in fake time, because on a busy machine the view can take longer
+// than its time limit.
 func TestScansOfLargeRecords(t *testing.T) {
 	module, _, err := buildSource(t, `export const ids = sdk.view({tables: ["posts"]},
 		(tx, {take, ...options}) => sdk.table("posts").scan(tx, options).take(take).map((p) => p.id).toArray())`)
 	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) { scanLargeRecords(t, module) })
+}
 
+func scanLargeRecords(t *testing.T, module []byte) {
 	for _, c := range []struct {
 		index            string
 		rows, size, take int
