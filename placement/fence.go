@@ -25,7 +25,7 @@ import (
 //
 // Also enforced in raftstore/replica_dropped.go.
 //
-// Tests: in internal/suites/features, TestL50….
+// Tests: TestL50…, also in internal/suites/features.
 func (d *core) awaitFence(dropped []uint32, done func(error)) {
 	version := d.mapVersion()
 	d.awaitVersion(d.then(done, func() {
@@ -59,12 +59,21 @@ func (d *core) unfenced(keyspaces []uint32, unaware func(*node) bool) ([]ids.Sto
 		}
 		for r := range d.cl.tile().walk(keys.KeyspaceSpan(ids.KeyspaceID(id))) {
 			switch {
-			case r.source == unknown && d.o.Now()-d.since < 2*d.o.SuspectAfter:
+			case r.source != reported && d.o.Now()-d.since < 2*d.o.SuspectAfter:
 				return nil, &api.UnavailableError{Reason: "the placement driver does not know the keyspace's ranges yet"}
-			case r.source == unknown || r.desc.Quorum(among):
+			case r.mayHaveChanged(stores) || r.desc.Quorum(among):
 				return stores, nil
 			}
 		}
 	}
 	return nil, nil
+}
+
+// mayHaveChanged reports whether the range can have other voters than the driver knows of, while some stores are silent.
+// Then those may be its majority. That is so if no leader has reported the range in this term, or if its leader has
+// fallen silent with an operator.
+func (r *rangeState) mayHaveChanged(silent []ids.StoreID) bool {
+	hadOperator := r.op != nil || r.failures > 0
+	unheard := r.leader == 0 || slices.Contains(silent, r.leader)
+	return r.source != reported || hadOperator && unheard
 }
