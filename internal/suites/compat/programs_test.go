@@ -43,14 +43,16 @@ func TestReleasedPrograms(t *testing.T) {
 	}
 }
 
-// programs returns the examples and the external tests of the module in a directory, and the public packages that they
-// import.
+// programs returns the examples of the module in a directory and the external tests of its documented packages, and the
+// public packages that they import.
 func (r *tree) programs(dir string) (all []listed, imports []string) {
+	undocumented := lines(r.t, "../importrules/testdata/released.txt")
 	for _, p := range r.list(dir, "-tags=integration", "./...") {
 		if strings.HasPrefix(p.ImportPath, module+"/examples/") && len(p.GoFiles) > 0 {
 			all, imports = append(all, p), append(imports, p.Imports...)
 		}
-		if len(p.XTestGoFiles) > 0 && !internal(p.ImportPath) {
+		documented := !internal(p.ImportPath) && !slices.Contains(undocumented, strings.TrimPrefix(p.ImportPath, module+"/"))
+		if len(p.XTestGoFiles) > 0 && documented {
 			all, imports = append(all, listed{Dir: p.Dir, GoFiles: p.XTestGoFiles}), append(imports, p.XTestImports...)
 		}
 	}
