@@ -58,7 +58,11 @@ func runSchedule(c *cell) error {
 	}
 	gaps := 0
 	for i := 2; i < len(periods); i++ {
-		require.Greater(c, periods[i], periods[i-1], "two calls in one period")
+		// The call for the missed times can be created just before a period ends, and then runs in the next one.
+		afterGap := i > 2 && periods[i-1] > periods[i-2]+1
+		if !afterGap {
+			require.Greater(c, periods[i], periods[i-1], "two calls in one period: %v", periods[1:])
+		}
 		if periods[i] > periods[i-1]+1 {
 			gaps++
 		}
