@@ -16,9 +16,9 @@ import (
 //
 // Rule L50: A drop succeeds only when every majority of the keyspace's ranges has a node that knows of it.
 // Such a node says so with each response to an append, and its leader then acknowledges no command. The driver
-// therefore needs neither a silent leaseholder nor a clock. A replacement is refused before it changes anything if the
-// silent nodes are a majority already. A plain drop takes effect and fails, because the nodes of a lost range can be
-// decommissioned only after the drop.
+// therefore needs neither a silent leaseholder nor a clock, but it needs the range's current voters. A replacement is
+// refused before it changes anything if the silent nodes may be a majority already. A plain drop takes effect and fails,
+// because the nodes of a lost range can be decommissioned only after the drop.
 //
 // Without it: a leaseholder is cut off from the driver while a restore replaces its keyspace. It goes on to acknowledge
 // writes, which are deleted with the old keyspace.
@@ -38,7 +38,7 @@ func (d *core) awaitFence(dropped []uint32, done func(error)) {
 	}))
 }
 
-// checkReplaceable returns an error if silent nodes are a majority of one of a keyspace's ranges.
+// checkReplaceable returns an error if silent nodes may be a majority of one of a keyspace's ranges.
 func (d *core) checkReplaceable(ks *locuspb.Keyspace) error {
 	stores, err := d.unfenced([]uint32{ks.GetId()}, func(n *node) bool { return d.o.Now()-n.heard >= d.o.SuspectAfter })
 	if stores != nil {
@@ -69,9 +69,9 @@ func (d *core) unfenced(keyspaces []uint32, unaware func(*node) bool) ([]ids.Sto
 	return nil, nil
 }
 
-// mayHaveChanged reports whether the range can have other voters than the driver knows of, while some stores are silent.
-// Then those may be its majority. That is so if no leader has reported the range in this term, or if its leader has
-// fallen silent with an operator.
+// mayHaveChanged reports whether the driver's descriptor of the range may be outdated, so that the silent stores could be
+// its majority. That is so if no leader has reported the range in this term. It is also so if the leader is silent, and
+// may have executed an operator that is under way or has timed out.
 func (r *rangeState) mayHaveChanged(silent []ids.StoreID) bool {
 	hadOperator := r.op != nil || r.failures > 0
 	unheard := r.leader == 0 || slices.Contains(silent, r.leader)

@@ -30,6 +30,7 @@ const surveysPerWindow = 20
 // positions of sinks and of continuous backups are holds without a deadline. No time limits any of these readers. Beyond
 // the retention window, a store keeps their history until it has applied Options.UnreadBudget more bytes, and
 // checkpoints save that count. It reports the use of the budget, so that "locus status --check" fails at a quarter.
+// The history is shorter if the engine cannot keep that many versions of one key (see crowding).
 //
 // Frontiers need no other node, so they work while the range has no quorum. A frontier acts as a hold (rule C9) for its
 // own range, and does not restrict the moves of other ranges. A leaseholder that was

@@ -207,7 +207,7 @@ func TestDroppedStaysDropped(t *testing.T) {
 	}
 }
 
-// Rule L50: a report of a drop lapses after some answers, so only those count that would have shown the drop.
+// Rule L50: the driver's answers make a report of a drop lapse, so an answer counts only if it would show the drop.
 func TestOnlyCurrentAndCompleteAnswersCount(t *testing.T) {
 	var m Map
 	m.Apply(&locuspb.HeartbeatResponse{MapVersion: 5})

@@ -113,7 +113,7 @@ func TestApplication(t *testing.T) {
 				got.farthest = max(got.farthest, row.farthest)
 				got.fromGo = max(got.fromGo, row.fromGo)
 			}
-			if row.workload == "reserve" { // its entries are an upper limit, because some of them may be batched
+			if row.workload == "reserve" { // its entries are an upper limit, because they vary by one between runs
 				got.entries = max(got.entries, row.entries)
 			}
 			assert.Equal(t, row.cost, got, row.name)

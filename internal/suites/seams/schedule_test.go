@@ -60,7 +60,8 @@ func runSchedule(c *cell) error {
 	for i := 2; i < len(periods); i++ {
 		// The call for the missed times can be created just before a period ends, and then runs in the next one.
 		afterGap := i > 2 && periods[i-1] > periods[i-2]+1
-		if !afterGap {
+		late := afterGap && periods[i] == periods[i-1] && c.column == recovery
+		if !late {
 			require.Greater(c, periods[i], periods[i-1], "two calls in one period: %v", periods[1:])
 		}
 		if periods[i] > periods[i-1]+1 {

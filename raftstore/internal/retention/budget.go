@@ -48,7 +48,7 @@ func (h *Holds) RaiseFloor(to hlc.Timestamp) {
 	h.floor = max(h.floor, to)
 }
 
-// Floor returns the timestamp below which no changes are kept for their readers, because the budget was used up.
+// Floor returns the timestamp below which no changes are kept for their readers.
 func (h *Holds) Floor() hlc.Timestamp {
 	h.mu.Lock()
 	defer h.mu.Unlock()

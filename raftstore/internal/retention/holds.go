@@ -65,8 +65,9 @@ type Holds struct {
 	mergeFloor hlc.Timestamp
 	// yieldTo is the argument of the last call of Yield.
 	yieldTo hlc.Timestamp
-	// floor is the result of Floor, and writtenBefore the bytes that earlier processes have applied.
-	floor         hlc.Timestamp
+	// floor is the highest argument of RaiseFloor.
+	floor hlc.Timestamp
+	// writtenBefore is the number of bytes that earlier processes have applied.
 	writtenBefore int64
 }
 
