@@ -59,6 +59,7 @@ type node struct {
 	clock        uint64        // the node's clock in the newest heartbeat; it orders heartbeats
 	base         uint64        // the base of that heartbeat
 	mapVersion   uint64        // version of the map that the node had then
+	unsaved      bool          // a restart would make the node forget the latest drops in that map
 	holdsVersion uint64        // version of the holds that the node enforced then; 0: none
 	readableFrom hlc.Timestamp // older timestamps may have become unreadable before the node learned of the holds
 	inventory
@@ -184,6 +185,7 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	n.info = withVerdict(req.Node, n.info.GetSlow())
 	n.heard = now
 	n.mapVersion = req.MapVersion
+	n.unsaved = req.UnsavedKeyspaces
 	n.speed = cmp.Or(req.Node.Speed, &locuspb.NodeSpeed{}) // earlier releases measure nothing
 	n.heardFrom = true
 	n.priorSilence = 0

@@ -14,7 +14,7 @@ import (
 // awaitFence calls done once all nodes that the driver hears from know that some keyspaces were dropped. It fails with
 // an *api.AmbiguousError if other nodes can still accept writes to one of them.
 //
-// Rule L50: A drop succeeds only when every majority of the keyspace's ranges has a node that knows of it.
+// Rule L50: A drop succeeds only when every majority of the keyspace's ranges has a node that has saved it.
 // Such a node says so with each response to an append, and its leader then acknowledges no command. The driver
 // therefore needs neither a silent leaseholder nor a clock, but it needs the range's current voters. A replacement is
 // refused before it changes anything if the silent nodes may be a majority already. A plain drop takes effect and fails,
@@ -32,7 +32,8 @@ func (d *core) awaitFence(dropped []uint32, done func(error)) {
 		stores, err := d.unfenced(dropped, func(n *node) bool { return n.mapVersion < version })
 		if stores != nil {
 			err = &api.AmbiguousError{Cause: &api.UnavailableError{Reason: fmt.Sprintf("the other nodes have dropped the "+
-				"keyspace, but the unresponsive nodes %v can still accept writes to it: reconnect or decommission them", stores)}}
+				"keyspace, but the nodes %v can still accept writes to it, because they are unresponsive or cannot write "+
+				"to their disks: repair or decommission them", stores)}}
 		}
 		d.effect(func() { done(err) })
 	}))
@@ -42,16 +43,20 @@ func (d *core) awaitFence(dropped []uint32, done func(error)) {
 func (d *core) checkReplaceable(ks *locuspb.Keyspace) error {
 	stores, err := d.unfenced([]uint32{ks.GetId()}, func(n *node) bool { return d.o.Now()-n.heard >= d.o.SuspectAfter })
 	if stores != nil {
-		return invalid("keyspace %q is not replaced, because the unresponsive nodes %v can still accept writes to it: "+
-			"reconnect them or, if they are lost, first drop the keyspace or see locus recover", ks.Name, stores)
+		return invalid("keyspace %q is not replaced, because the nodes %v can still accept writes to it: they are "+
+			"unresponsive or cannot write to their disks; repair them or, if they are lost, first drop the keyspace or see "+
+			"locus recover", ks.Name, stores)
 	}
 	return err
 }
 
-// unfenced returns the unaware nodes if they may be a majority of a range of the keyspaces, and nil otherwise. The id 0
-// stands for no keyspace.
+// unfenced returns the nodes that are unaware, or cannot save a drop, if they may be a majority of a range of the
+// keyspaces. Otherwise it returns nil. The id 0 stands for no keyspace.
 func (d *core) unfenced(keyspaces []uint32, unaware func(*node) bool) ([]ids.StoreID, error) {
-	stores := slices.DeleteFunc(slices.Clone(d.cl.storeIDs()), func(s ids.StoreID) bool { return !unaware(d.cl.nodes[s]) })
+	stores := slices.DeleteFunc(slices.Clone(d.cl.storeIDs()), func(s ids.StoreID) bool {
+		n := d.cl.nodes[s]
+		return !unaware(n) && !n.unsaved
+	})
 	among := func(rep topology.Replica) bool { return slices.Contains(stores, rep.Store) }
 	for _, id := range keyspaces {
 		if id == 0 || len(stores) == 0 {

@@ -1148,11 +1148,13 @@ type HeartbeatRequest struct {
 	Removed       []uint64               `protobuf:"varint,22,rep,packed,name=removed,proto3" json:"removed,omitempty"`                           // with a base: ids of ranges that have lost theirs
 	// first: this is the first page of a full report, and the next pages have a base. Its own base is 1, so that a driver
 	// that takes no pages ignores it (rule L34).
-	First         bool          `protobuf:"varint,23,opt,name=first,proto3" json:"first,omitempty"`
-	More          bool          `protobuf:"varint,24,opt,name=more,proto3" json:"more,omitempty"`      // the pages so far do not list all replicas of the store
-	Erasure       *StoreErasure `protobuf:"bytes,80,opt,name=erasure,proto3" json:"erasure,omitempty"` // unset: the store takes part in no erasure
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	First bool `protobuf:"varint,23,opt,name=first,proto3" json:"first,omitempty"`
+	More  bool `protobuf:"varint,24,opt,name=more,proto3" json:"more,omitempty"` // the pages so far do not list all replicas of the store
+	// unsaved_keyspaces: the node has failed to save the keyspaces of its map (rule L50). From cluster version 22.
+	UnsavedKeyspaces bool          `protobuf:"varint,25,opt,name=unsaved_keyspaces,json=unsavedKeyspaces,proto3" json:"unsaved_keyspaces,omitempty"`
+	Erasure          *StoreErasure `protobuf:"bytes,80,opt,name=erasure,proto3" json:"erasure,omitempty"` // unset: the store takes part in no erasure
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -1314,6 +1316,13 @@ func (x *HeartbeatRequest) GetFirst() bool {
 func (x *HeartbeatRequest) GetMore() bool {
 	if x != nil {
 		return x.More
+	}
+	return false
+}
+
+func (x *HeartbeatRequest) GetUnsavedKeyspaces() bool {
+	if x != nil {
+		return x.UnsavedKeyspaces
 	}
 	return false
 }
@@ -3732,7 +3741,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
-	"\x06active\x18\x03 \x01(\bR\x06active\"\xd0\x05\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\"\xfd\x05\n" +
 	"\x10HeartbeatRequest\x12&\n" +
 	"\x04node\x18\x01 \x01(\v2\x12.locus.v1.NodeInfoR\x04node\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12/\n" +
@@ -3754,7 +3763,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x05added\x18\x15 \x03(\x04R\x05added\x12\x18\n" +
 	"\aremoved\x18\x16 \x03(\x04R\aremoved\x12\x14\n" +
 	"\x05first\x18\x17 \x01(\bR\x05first\x12\x12\n" +
-	"\x04more\x18\x18 \x01(\bR\x04more\x120\n" +
+	"\x04more\x18\x18 \x01(\bR\x04more\x12+\n" +
+	"\x11unsaved_keyspaces\x18\x19 \x01(\bR\x10unsavedKeyspaces\x120\n" +
 	"\aerasure\x18P \x01(\v2\x16.locus.v1.StoreErasureR\aerasure\"f\n" +
 	"\n" +
 	"AuthReport\x12\x1a\n" +

@@ -3,10 +3,13 @@
 package features
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
@@ -76,14 +79,45 @@ func TestL50ARestartedFollowerFencesItsLeaseholder(t *testing.T) {
 		f.cutOffLeaseholder()
 		require.NoError(t, f.DB.DropKeyspace(f.briefly(), "data"))
 
-		f.follower.Crash()
-		for _, n := range f.Nodes {
-			if n != f.leaseholder && n != f.follower {
-				f.Link(n, f.follower).Cut()
-			}
+		f.restartFollowerWithoutDriver()
+		require.Error(t, f.write())
+	})
+}
+
+// restartFollowerWithoutDriver crashes the follower, and starts it again with only its link to the leaseholder.
+func (f *fenceTest) restartFollowerWithoutDriver() {
+	f.follower.Crash()
+	for _, n := range f.Nodes {
+		if n != f.leaseholder && n != f.follower {
+			f.Link(n, f.follower).Cut()
 		}
-		require.NoError(t, f.follower.Restart(f.briefly()))
+	}
+	require.NoError(f.t, f.follower.Restart(f.briefly()))
+	time.Sleep(failover)
+}
+
+// Rule L50: a follower that cannot save a drop would forget it in a restart, so the drop does not succeed. The follower
+// saves it as soon as it can.
+func TestL50AFollowerMustSaveTheDrop(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFenceTest(t, 3)
+		f.cutOffLeaseholder()
+
+		// A directory in the place of each temporary file makes the writes fail.
+		var obstacles []string
+		for _, name := range []string{"keyspaces.tmp", "keyspaces.changes.tmp"} {
+			path := filepath.Join(f.follower.Options.Data, name)
+			require.NoError(t, os.Mkdir(path, 0o700))
+			obstacles = append(obstacles, path)
+		}
+		assert.ErrorContains(t, f.DB.DropKeyspace(f.briefly(), "data"), "can still accept writes")
+
+		for _, path := range obstacles {
+			require.NoError(t, os.Remove(path))
+		}
 		time.Sleep(failover)
+		f.restartFollowerWithoutDriver()
 		require.Error(t, f.write())
 	})
 }

@@ -70,6 +70,8 @@ type Config struct {
 	OnNodes func(nodes []*locuspb.NodeInfo)
 	// OnMap is called with each answer of the current driver, after Map has taken it over.
 	OnMap func(*locuspb.HeartbeatResponse)
+	// Unsaved reports whether OnMap has failed to save the keyspaces.
+	Unsaved func() bool
 	// OnLeaseRenewed is called after each answer of the current driver that confirms the functions, with the time at
 	// which the heartbeat was sent (by boottime) and the duration for which the functions are valid. LeaseWanted
 	// reports whether the next heartbeat asks for that. OnFunctions is called with the registered functions.
@@ -266,6 +268,7 @@ func (r *Reporter) request() *draft {
 	}
 	req.Refused, req.FunctionsUsed = r.takeRefusals(), r.LeaseWanted()
 	req.FunctionsTag = r.Map.FunctionsTag()
+	req.UnsavedKeyspaces = r.Unsaved()
 	r.holder.report(req)
 	if req.Erasure = r.Eraser.Progress(); req.Erasure.GetPhase() == locuspb.StoreErasure_PHASE_DONE {
 		if err := r.EraseReports(hlc.Timestamp(req.Erasure.Barrier)); err != nil {

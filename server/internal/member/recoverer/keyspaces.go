@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
@@ -29,6 +30,7 @@ type savedKeyspaces struct {
 	count   int    // of these keyspaces; 0: the file must be rewritten
 	changes map[uint32]*locuspb.Keyspace
 	due     bool
+	failed  atomic.Bool // the last attempt to write them has failed
 }
 
 // SaveKeyspaces keeps the keyspaces of the map for a start without a quorum. It follows each answer that the map has
@@ -46,15 +48,23 @@ func (l *Local) SaveKeyspaces(r *locuspb.HeartbeatResponse) {
 	for _, id := range r.Page.GetErased() {
 		s.changes[id], s.due = &locuspb.Keyspace{Id: id, Dropped: true}, true
 	}
-	if !s.due || len(r.Nodes) == 0 { // the nodes come with a new version of the map, and so with the last keyspace
+
+	complete := len(r.Nodes) > 0 // the nodes come with a new version of the map, and so with the last keyspace
+	retry := s.failed.Load() && !r.Page.GetMoreKeyspaces()
+	if !s.due || !complete && !retry {
 		return
 	}
-	if err := l.save(); err != nil {
-		l.Log.Warn("saving the keyspaces failed", "error", err)
-		return
+
+	err := l.save()
+	if err != nil && !s.failed.Load() {
+		l.Log.Warn("saving the keyspaces failed, and is tried again with each heartbeat", "error", err)
 	}
-	s.due = false
+	s.due = err != nil
+	s.failed.Store(err != nil)
 }
+
+// Unsaved reports whether the keyspaces could not be saved, so that a restart would forget a drop.
+func (l *Local) Unsaved() bool { return l.saved.failed.Load() }
 
 // save writes the changes, or all keyspaces if the changes exceed the square root of their number. That minimizes what is
 // written for each change.
