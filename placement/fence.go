@@ -1,11 +1,13 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
@@ -57,16 +59,16 @@ func (d *core) unfenced(keyspaces []uint32, unaware func(*node) bool) ([]ids.Sto
 		n := d.cl.nodes[s]
 		return !unaware(n) && !n.unsaved
 	})
-	among := func(rep topology.Replica) bool { return slices.Contains(stores, rep.Store) }
 	for _, id := range keyspaces {
 		if id == 0 || len(stores) == 0 {
 			continue
 		}
+		wanted := d.replicasOf(cmp.Or(d.cat.byID[ids.KeyspaceID(id)], d.cat.dropped[ids.KeyspaceID(id)]))
 		for r := range d.cl.tile().walk(keys.KeyspaceSpan(ids.KeyspaceID(id))) {
 			switch {
-			case r.source != reported && d.o.Now()-d.since < 2*d.o.SuspectAfter:
+			case r.source != reported && d.expectsReport(r):
 				return nil, &api.UnavailableError{Reason: "the placement driver does not know the keyspace's ranges yet"}
-			case r.mayHaveChanged(stores) || r.desc.Quorum(among):
+			case r.source != reported || r.mayHaveChanged(stores, wanted) || isMajority(stores, r.desc.Voters()):
 				return stores, nil
 			}
 		}
@@ -74,11 +76,34 @@ func (d *core) unfenced(keyspaces []uint32, unaware func(*node) bool) ([]ids.Sto
 	return nil, nil
 }
 
-// mayHaveChanged reports whether the driver's descriptor of the range may be outdated, so that the silent stores could be
-// its majority. That is so if no leader has reported the range in this term. It is also so if the leader is silent, and
-// may have executed an operator that is under way or has timed out.
-func (r *rangeState) mayHaveChanged(silent []ids.StoreID) bool {
-	hadOperator := r.op != nil || r.failures > 0
+// expectsReport reports whether a hole in the tiling may only be waiting for an election or a heartbeat, because the term
+// has just begun or a split has just made the range.
+func (d *core) expectsReport(hole *rangeState) bool {
+	recent := d.o.Now() - 2*d.o.SuspectAfter
+	for _, h := range d.cl.halves {
+		if h.since > recent && equalKey(h.start, hole.desc.Span.Start) {
+			return true
+		}
+	}
+	return d.since > recent
+}
+
+// mayHaveChanged reports whether the descriptor of a reported range may be outdated, so that the silent stores could be
+// its majority. That is so if the leader is silent, and may have executed an operator that is under way, has timed out, or
+// is from an earlier driver. The last can only promote a learner or remove a surplus voter.
+func (r *rangeState) mayHaveChanged(silent []ids.StoreID, wanted int) bool {
+	hadOperator := r.op != nil && r.op.op.GetTransfer() == nil || r.failures > 0
+	moving := len(r.desc.Learners()) > 0 || len(r.desc.Voters()) > wanted
 	unheard := r.leader == 0 || slices.Contains(silent, r.leader)
-	return r.source != reported || hadOperator && unheard
+	return (hadOperator || moving) && unheard && countOn(silent, r.desc.Replicas) > 0
+}
+
+// isMajority reports whether some stores have a majority of the voters. The outgoing voters of a joint configuration
+// must not be among these, because the range leaves that configuration without an operator.
+func isMajority(stores []ids.StoreID, voters []topology.Replica) bool {
+	return countOn(stores, voters) >= quorum(len(voters))
+}
+
+func countOn(stores []ids.StoreID, replicas []topology.Replica) int {
+	return lists.Count(replicas, func(rep topology.Replica) bool { return slices.Contains(stores, rep.Store) })
 }

@@ -69,7 +69,7 @@ type deleter struct {
 
 // beginGC has the data of a dropped keyspace deleted once the nodes have had time to learn of the drop.
 func (d *core) beginGC(ks *locuspb.Keyspace, now time.Duration) {
-	p := &propagation{name: ks.Name, version: d.mapVersion()}
+	p := &propagation{name: ks.Name, keyspace: ks.Id, version: d.mapVersion()}
 	d.drops = append(d.drops, p)
 	if ks.DroppedAt == dropPending {
 		p.await(d, d.then(func(error) {}, func() { d.dateDrop(ks) })) // after an error, the next driver continues

@@ -264,11 +264,16 @@ func (d *core) drop(req *locuspb.DropKeyspaceRequest, done func(error)) {
 	}
 	var gone *locuspb.Keyspace
 	var free func()
+	var id uint32
 	d.enqueue(job{
 		prepare: func() (m []*locuspb.Mutation, err error) {
 			if gone, err = d.prepareDrop(req); gone != nil {
 				m, free = d.prepareFree(gone.Name)
 				m = append(m, deleteKey(spaceKey(gone.Name)), putMessage(droppedKey(gone.Id), gone))
+			}
+			id = cmp.Or(gone.GetId(), req.GetId())
+			if p := d.propagationOf(req.Name); id == 0 && p != nil {
+				id = p.keyspace
 			}
 			return m, err
 		},
@@ -277,7 +282,7 @@ func (d *core) drop(req *locuspb.DropKeyspaceRequest, done func(error)) {
 				free()
 				d.commitDrop(gone)
 			}
-			d.awaitFence([]uint32{cmp.Or(gone.GetId(), req.GetId())}, done)
+			d.awaitFence([]uint32{id}, done)
 		},
 		done: func(err error) {
 			if err != nil {

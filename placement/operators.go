@@ -37,7 +37,7 @@ func (d *core) begin(now time.Duration, r *rangeState, op *locuspb.Operator, don
 	}
 	if s := op.GetSplit(); s != nil {
 		d.inherit(r, ids.RangeID(s.NewRangeId))
-		d.cl.expectHalf(now, r, ids.RangeID(s.NewRangeId))
+		d.cl.expectHalf(now, r, ids.RangeID(s.NewRangeId), s.Key)
 	}
 	if d.o.OnOperator != nil {
 		d.effect(func() { d.o.OnOperator(op) })

@@ -12,9 +12,10 @@ import (
 // the holds, or a higher one. A new driver propagates all drops and holds again, because it is not recorded what nodes
 // have learned from earlier drivers.
 type propagation struct {
-	name    string // of the dropped keyspace, or the id of the hold
-	version uint64 // the first version of the map without the keyspace, or of the holds with this hold
-	waiters []func(error)
+	name     string // of the dropped keyspace, or the id of the hold
+	keyspace uint32 // the id of the dropped keyspace
+	version  uint64 // the first version of the map without the keyspace, or of the holds with this hold
+	waiters  []func(error)
 	// granted says that the hold was granted before and is being renewed.
 	granted bool
 }

@@ -74,12 +74,15 @@ func calm(old, now time.Duration) time.Duration {
 
 // half is the work that the right side of a split is taken to have until it has been measured. Without it that side would
 // count as idle, and be moved like an idle range, and each move would begin its measurement anew.
-type half struct{ work, since time.Duration }
+type half struct {
+	work, since time.Duration
+	start       []byte // its first key
+}
 
 // expectHalf notes that a range is about to be split, and forgets splits that did not happen.
-func (c *cluster) expectHalf(now time.Duration, r *rangeState, right ids.RangeID) {
+func (c *cluster) expectHalf(now time.Duration, r *rangeState, right ids.RangeID, start []byte) {
 	maps.DeleteFunc(c.halves, func(_ ids.RangeID, h half) bool { return now-h.since > time.Minute })
-	c.halves[right] = half{r.work / 2, now}
+	c.halves[right] = half{r.work / 2, now, start}
 }
 
 // halve gives its share of the work to a range that is new, or whose bounds have changed.
