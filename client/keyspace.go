@@ -174,8 +174,9 @@ const creation = 6
 // After an *AmbiguousError the keyspace may have been dropped. Check with Keyspaces before you retry, because the call
 // drops whichever keyspace has the name at that time.
 //
-// Once it has succeeded, no node acknowledges a write to the keyspace. If unresponsive nodes have the majority of one of
-// its ranges, only the other nodes drop it, and the error is an *AmbiguousError that names them.
+// Once it has succeeded, no node acknowledges a write to the keyspace. If nodes that are unresponsive, or cannot write
+// to their disks, may be the majority of one of its ranges, the error is an *AmbiguousError that names them. The other
+// nodes have then dropped the keyspace.
 // Operations that are in progress when the drop begins may take effect before it or fail.
 func (db *DB) DropKeyspace(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {

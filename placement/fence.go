@@ -90,16 +90,18 @@ func (d *core) expectsReport(hole *rangeState) bool {
 
 // mayHaveChanged reports whether the descriptor of a reported range may be outdated, so that the silent stores could be
 // its majority. That is so if the leader is silent, and may have executed an operator that is under way, has timed out, or
-// is from an earlier driver. The last can only promote a learner or remove a surplus voter.
+// is from an earlier driver. This driver does not know of such an earlier operator, but it can change the voters only by
+// promoting a learner, or by removing one of more than the wanted number.
 func (r *rangeState) mayHaveChanged(silent []ids.StoreID, wanted int) bool {
-	hadOperator := r.op != nil && r.op.op.GetTransfer() == nil || r.failures > 0
+	underWay := r.op != nil && r.op.op.GetTransfer() == nil // a transfer changes no voter
+	hadOperator := underWay || r.failures > 0
 	moving := len(r.desc.Learners()) > 0 || len(r.desc.Voters()) > wanted
 	unheard := r.leader == 0 || slices.Contains(silent, r.leader)
 	return (hadOperator || moving) && unheard && countOn(silent, r.desc.Replicas) > 0
 }
 
-// isMajority reports whether some stores have a majority of the voters. The outgoing voters of a joint configuration
-// must not be among these, because the range leaves that configuration without an operator.
+// isMajority reports whether some stores have a majority of the voters. Unlike Descriptor.Quorum, it needs no majority of
+// a joint configuration's outgoing voters, because the range can leave that configuration at any moment.
 func isMajority(stores []ids.StoreID, voters []topology.Replica) bool {
 	return countOn(stores, voters) >= quorum(len(voters))
 }

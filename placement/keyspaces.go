@@ -273,7 +273,7 @@ func (d *core) drop(req *locuspb.DropKeyspaceRequest, done func(error)) {
 			}
 			id = cmp.Or(gone.GetId(), req.GetId())
 			if p := d.propagationOf(req.Name); id == 0 && p != nil {
-				id = p.keyspace
+				id = p.keyspace // the request joins a drop that is under way, and needs the same fence
 			}
 			return m, err
 		},

@@ -133,7 +133,7 @@ func newestOf(saved map[uint32]*locuspb.Keyspace) (newest uint32) {
 }
 
 // Dropped returns a function that is like Map.Gone, but also knows the drops from before the node's start. The node has
-// saved each drop before it confirmed it, and may not reach the placement driver again (rule L50).
+// saved each drop for which the placement driver counts on it, and may not reach the driver again (rule L50).
 func (l *Local) Dropped() func(ids.KeyspaceID) bool {
 	saved, _ := l.readSaved()
 	newest := newestOf(saved)
