@@ -175,6 +175,9 @@ const UnreadBytes = "bytes of unread changes"
 // because logs, alerts and earlier clients show nothing else.
 const Mappings = "memory mappings (vm.max_map_count)"
 
+// Memory is the Name of a node's memory budget. It is reported only while the node's process exceeds it.
+const Memory = "bytes of memory"
+
 // NearlyFull is the Fullness from which a limit is reported.
 const NearlyFull = 0.8
 
