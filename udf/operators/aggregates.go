@@ -362,6 +362,28 @@ func parseAggregate(source string) (a aggregate, argument string, err error) {
 	return a, argument, nil
 }
 
+// maxItem bounds an item of a list, which can have two expressions and a name.
+const maxItem = 3 * MaxSource
+
+// checkLengths refuses lists of expressions that are far too long. An item is split into tokens before compile checks the
+// lengths of its expressions, and that takes hundreds of bytes for each character.
+func checkLengths(lists ...string) error {
+	size := 0
+	for _, list := range lists {
+		size += len(list)
+	}
+	if size > 2*MaxExpressions*maxItem {
+		return fmt.Errorf("the expressions have %d bytes, and a query can have %d of %d", size, MaxExpressions, MaxSource)
+	}
+
+	for _, item := range split(lists) {
+		if len(item) > maxItem {
+			return fmt.Errorf("expression %.40q: it has %d bytes, more than %d"+longList, item, len(item), MaxSource)
+		}
+	}
+	return nil
+}
+
 // split splits lists at the commas that are outside of quotes and brackets.
 func split(lists []string) (out []string) {
 	for _, s := range lists {

@@ -3,6 +3,7 @@ package operators
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -46,6 +47,10 @@ func typedSchema(types map[string]string) *schema {
 
 // newSchema parses the names of the key parts, in the form that import writes (origin/date:10/seq), and the layout.
 func newSchema(q *Query) (*schema, error) {
+	if err := checkLengths(slices.Concat(q.GroupBy, q.Aggregates, q.Select, []string{q.By})...); err != nil {
+		return nil, err
+	}
+
 	s := typedSchema(q.Types)
 	s.floats = !q.ExactDecimals
 	if q.Delimiter != "" {

@@ -153,6 +153,9 @@ func (p *Pipeline) column(name string, s *schema) (int, error) {
 var nullsFirst, nullsLast = regexp.MustCompile(`(?i)\snulls\s+first\s*$`), regexp.MustCompile(`(?i)\snulls\s+last\s*$`)
 
 func (p *Pipeline) addOrder(by string, s *schema) error {
+	if err := checkLengths(by); err != nil {
+		return err
+	}
 	list := split([]string{by})
 	if len(list) > MaxExpressions {
 		return fmt.Errorf("order by: %d columns exceed the limit of %d", len(list), MaxExpressions)

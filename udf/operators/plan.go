@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/text/exactjson"
+	"github.com/locuskv/locus/internal/text/jsonlimit"
 )
 
 // Query is a query, as the client sends it.
@@ -490,7 +491,11 @@ func (c *planCache) get(arg []byte) (*plan, error) {
 // decodeQuery decodes the argument of a function that takes a query.
 func decodeQuery(function string, arg []byte) (*Query, error) {
 	q := new(Query)
-	if err := exactjson.Unmarshal(arg, q); err != nil {
+	err := jsonlimit.Check(arg, jsonlimit.Definition)
+	if err == nil {
+		err = exactjson.Unmarshal(arg, q)
+	}
+	if err != nil {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q takes a query as JSON: %s", function, jsonReason(err))}
 	}
 	if name, found := unknownField(arg); found {
