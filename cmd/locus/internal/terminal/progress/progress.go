@@ -20,6 +20,14 @@ import (
 // running.
 const lineEvery = 2 * time.Second
 
+// A step that has not moved for stallAfter shows no estimate, which would only grow. It says why it stands still after
+// noteAfter, and repeats that at intervals of noteEvery.
+const (
+	stallAfter = time.Second
+	noteAfter  = 5 * time.Second
+	noteEvery  = 30 * time.Second
+)
+
 // barWidth leaves room for the name and the numbers in a terminal of 80 columns.
 const barWidth = 32
 
@@ -79,6 +87,11 @@ type Step struct {
 	total   int64
 	unit    Unit
 	current atomic.Int64
+	noteAt  time.Time // when Report may write its next note
+
+	// seen is the amount at the latest estimate, which first had it at the age seenAt.
+	seen   int64
+	seenAt time.Duration
 
 	out  *shared
 	pool *mpb.Progress
@@ -108,9 +121,9 @@ func (u Unit) text(n int64) string {
 
 // Step begins a step. A total of 0 means that the amount is not known. The caller must call Done.
 func (r *Reporter) Step(name string, total int64, unit Unit) *Step {
-	s := &Step{name: name, total: total, unit: unit, quit: make(chan struct{}), done: make(chan struct{})}
+	s := &Step{name: name, total: total, unit: unit, out: r.w, quit: make(chan struct{}), done: make(chan struct{})}
+	s.noteAt = time.Now().Add(noteAfter)
 	if r.bars {
-		s.out = r.w
 		s.draw(r.w.w)
 		r.w.through(s.pool)
 		close(s.done)
@@ -136,6 +149,18 @@ func (s *Step) Set(n int64) {
 	}
 }
 
+// Report is Set for a step that can be held up. If it has not moved for a while, a note gives its name and the reason,
+// unless that is empty. Only one goroutine may call Report.
+func (s *Step) Report(n int64, holdUp string) {
+	if n != s.current.Load() {
+		s.Set(n)
+		s.noteAt = time.Now().Add(noteAfter)
+	} else if holdUp != "" && time.Now().After(s.noteAt) {
+		_, _ = fmt.Fprintln(s.out, s.name, holdUp)
+		s.noteAt = time.Now().Add(noteEvery)
+	}
+}
+
 // Done ends the step and removes its bar. It may be called more than once.
 func (s *Step) Done() {
 	s.stop.Do(func() {
@@ -158,9 +183,10 @@ func (s *Step) draw(w io.Writer) {
 			mpb.AppendDecorators(decor.Any(s.count), decor.Elapsed(decor.ET_STYLE_GO)))
 		return
 	}
+	begun := time.Now()
 	s.bar = s.pool.New(s.total, mpb.BarStyle(), name, mpb.BarRemoveOnComplete(), mpb.AppendDecorators(
 		decor.Any(func(d decor.Statistics) string { return s.fraction(d.Current) }),
-		decor.Name(" "), decor.AverageETA(decor.ET_STYLE_GO)))
+		decor.Any(func(decor.Statistics) string { return s.estimate(time.Since(begun)) })))
 }
 
 // count is what a spinner shows before the time.
@@ -195,12 +221,19 @@ func (s *Step) line(took time.Duration) string {
 	if s.total <= 0 {
 		return output.Duration(took)
 	}
+	return fmt.Sprintf("%s, %s%s", s.fraction(s.current.Load()), output.Duration(took), s.estimate(took))
+}
+
+// estimate returns a comma and the time that is left, or "" if that is not known.
+func (s *Step) estimate(took time.Duration) string {
 	n := s.current.Load()
-	text := fmt.Sprintf("%s, %s", s.fraction(n), output.Duration(took))
-	if n > 0 && n < s.total {
-		text += fmt.Sprintf(", %s left", output.Duration(time.Duration(float64(took)*float64(s.total-n)/float64(n))))
+	if n != s.seen {
+		s.seen, s.seenAt = n, took
 	}
-	return text
+	if n <= 0 || n >= s.total || took-s.seenAt >= stallAfter {
+		return ""
+	}
+	return fmt.Sprintf(", %s left", output.Duration(time.Duration(float64(took)*float64(s.total-n)/float64(n))))
 }
 
 func (s *Step) fraction(n int64) string {

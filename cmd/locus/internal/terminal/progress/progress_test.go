@@ -144,3 +144,12 @@ func TestBarsVanish(t *testing.T) {
 		})
 	}
 }
+
+func TestAStepThatStandsStillShowsNoEstimate(t *testing.T) {
+	s := &Step{total: 400, unit: Things}
+	s.Set(100)
+	require.Equal(t, "100 of 400 (25%), 2.00 s, 6.00 s left", s.line(2*time.Second))
+	require.Equal(t, "100 of 400 (25%), 4.00 s", s.line(4*time.Second))
+	s.Set(200)
+	require.Equal(t, "200 of 400 (50%), 6.00 s, 6.00 s left", s.line(6*time.Second))
+}
