@@ -292,7 +292,11 @@ func (c *cluster) updateLiveness(now, since time.Duration, o *Options) {
 		if n.leaving || n.succeeded { // nobody waits for its data (rules L4 and L6)
 			deadAfter = o.SuspectAfter
 		}
-		switch silence := n.silence(now); {
+		silence := n.silence(now)
+		if n.id == ids.StoreID(o.Self.StoreId) { // it runs this driver, however late its heartbeats are
+			silence = 0
+		}
+		switch {
 		case silence >= deadAfter && now-since+n.priorSilence >= o.Grace && (n.priorSilence == 0 || now-since >= o.reportWait()):
 			state = Dead
 		case silence >= o.SuspectAfter || !n.reported:

@@ -601,7 +601,7 @@ func TestLiveness(t *testing.T) {
 	b.now += 29 * time.Second
 	expect("suspect suspect suspect")
 	b.now += time.Second
-	expect("dead dead dead")
+	expect("suspect dead dead") // the driver runs on the first node
 }
 
 // TestStatusAtFirst checks that the status does not call ranges available before they have been reported.

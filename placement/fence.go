@@ -3,6 +3,7 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/locuskv/locus/api"
@@ -17,10 +18,11 @@ import (
 // an *api.AmbiguousError if other nodes can still accept writes to one of them.
 //
 // Rule L50: A drop succeeds only when every majority of the keyspace's ranges has a node that has saved it.
-// Such a node says so with each response to an append, and its leader then acknowledges no command. The driver
-// therefore needs neither a silent leaseholder nor a clock, but it needs the range's current voters. A replacement is
-// refused before it changes anything if the silent nodes may be a majority already. A plain drop takes effect and fails,
-// because the nodes of a lost range can be decommissioned only after the drop.
+// Such a node says so with each response to its leader, which then acknowledges no command and confirms no read. The
+// driver therefore needs no silent leaseholder, but it needs the range's current voters, and it outwaits the lease that
+// a silent node may have. A replacement is refused before it changes anything if the silent nodes may be a majority
+// already. A plain drop takes effect and fails, because the nodes of a lost range can be decommissioned only after the
+// drop.
 //
 // Without it: a leaseholder is cut off from the driver while a restore replaces its keyspace. It goes on to acknowledge
 // writes, which are deleted with the old keyspace.
@@ -31,7 +33,13 @@ import (
 func (d *core) awaitFence(dropped []uint32, done func(error)) {
 	version := d.mapVersion()
 	d.awaitVersion(d.then(done, func() {
-		stores, err := d.unfenced(dropped, func(n *node) bool { return n.mapVersion < version })
+		unaware := func(n *node) bool { return n.mapVersion < version }
+		stores, err := d.unfenced(dropped, unaware)
+		someUnaware := slices.ContainsFunc(slices.Collect(maps.Values(d.cl.nodes)), unaware)
+		if err == nil && stores == nil && someUnaware && d.o.LeaseLength > 0 {
+			d.outwaitLeases(done)
+			return
+		}
 		if stores != nil {
 			err = &api.AmbiguousError{Cause: &api.UnavailableError{Reason: fmt.Sprintf("the other nodes have dropped the "+
 				"keyspace, but the nodes %v can still accept writes to it, because they are unresponsive or cannot write "+
@@ -39,6 +47,11 @@ func (d *core) awaitFence(dropped []uint32, done func(error)) {
 		}
 		d.effect(func() { done(err) })
 	}))
+}
+
+// outwaitLeases calls done when all leases that are valid now have ended.
+func (d *core) outwaitLeases(done func(error)) {
+	d.propagations = append(d.propagations, &propagation{notBefore: d.o.Now() + d.o.LeaseLength, waiters: []func(error){done}})
 }
 
 // checkReplaceable returns an error if silent nodes may be a majority of one of a keyspace's ranges.

@@ -16,7 +16,7 @@ type Liveness uint8
 
 // The states of a node.
 const (
-	// Up means that the node has reported within SuspectAfter.
+	// Up means that the node has reported within SuspectAfter, or has reported at all and runs the driver.
 	Up Liveness = iota
 	// Suspect means that the node has been silent for a while. It gets no new replicas or leases, and keeps its
 	// replicas.

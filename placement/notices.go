@@ -58,7 +58,10 @@ type notices struct {
 
 // giveNotices tells what has changed since the last notices.
 func (d *core) giveNotices(now time.Duration) {
-	if d.o.OnNotice == nil || !d.notices.begun && !d.beginNotices(now) || d.notices.version == d.cl.version {
+	if d.o.OnNotice == nil || !d.hearsItself(now) {
+		return
+	}
+	if !d.notices.begun && !d.beginNotices(now) || d.notices.version == d.cl.version {
 		return
 	}
 	died, back := []ids.StoreID{}, []ids.StoreID{}
@@ -81,7 +84,7 @@ func (d *core) giveNotices(now time.Duration) {
 // beginNotices takes over the state of which earlier drivers have told: what follows from the silences that they
 // measured. It returns false until every node has had the time to report.
 func (d *core) beginNotices(now time.Duration) bool {
-	if !d.counted() || now-d.since < d.o.SuspectAfter && !d.cl.allAccountedFor(d.o.SuspectAfter) {
+	if !d.counted() || d.awaitsReports(now) {
 		return false
 	}
 	replicas := d.cl.replicasByStore()

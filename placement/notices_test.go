@@ -7,7 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/topology"
 )
 
 func noticeText(n Notice) string {
@@ -106,4 +111,57 @@ func (w *world) checkTold(kind string, stores ...ids.StoreID) {
 	if !slices.Equal(got, want) {
 		w.fail("%s should be told of %q once, and the notices are %q", kind, want, w.told)
 	}
+}
+
+// The heartbeats of an overloaded node are late, also those to the driver that runs on it. That is no lost majority.
+func TestTheDriverDoesNotMissItsOwnNode(t *testing.T) {
+	for name, before := range map[string]func(*bench){
+		"the first report is late": func(*bench) {},
+		"a later one is late":      func(b *bench) { b.beat(1, 1, bootstrapped(1)...) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := started(t, newTable())
+			b.core.o.OnNotice = func(n Notice) { t.Errorf("after %v: the notice %q", b.now, noticeText(n)) }
+			for _, r := range bootstrapped(1) {
+				d, err := api.DescriptorFromProto(r.Descriptor_)
+				require.NoError(t, err)
+				b.Remember([]*topology.Descriptor{d})
+			}
+			before(b)
+			for b.now < time.Minute {
+				b.now += time.Second
+				b.Tick()
+				if b.CheckNodesReported() != nil { // the node answers with its own view
+					continue
+				}
+				s, err := b.Status()
+				require.NoError(t, err)
+				require.Zero(t, s.FaultTolerance.WithoutMajority, "after %v", b.now)
+				require.EqualValues(t, 1, s.LiveNodes)
+			}
+			b.beat(1, 2, bootstrapped(1)...)
+			require.NoError(t, b.CheckNodesReported())
+		})
+	}
+}
+
+// A driver that gets no heartbeat at all, not even from its own node, knows nothing about the others.
+func TestADriverThatHearsNobodyGivesNoNotice(t *testing.T) {
+	b := started(t, newTable())
+	var told []string
+	b.core.o.OnNotice = func(n Notice) { told = append(told, noticeText(n)) }
+	_, err := b.join("n2", "a2")
+	require.NoError(t, err)
+	all := report(ids.SystemRange, keys.Span{}, 5, 1, 1, 1, 2)
+	b.beat(1, 1, all)
+	b.beat(2, 1)
+	for range 10 {
+		b.now += time.Second
+		b.Tick()
+	}
+	require.Empty(t, told)
+
+	b.beat(1, 2, all)
+	b.Tick()
+	require.Equal(t, []string{"lost s2"}, told)
 }

@@ -49,6 +49,8 @@ type Options struct {
 
 	// SuspectAfter is the silence after which a node is suspect and gets no new replicas and leases. Default 5 s.
 	SuspectAfter time.Duration
+	// LeaseLength is the longest time for which a leaseholder serves reads without hearing from its followers.
+	LeaseLength time.Duration
 	// DeadAfter is the silence after which a node's replicas are replaced. A shorter time repairs sooner, but copies
 	// data needlessly when a node merely restarts. Default 5 min.
 	DeadAfter time.Duration

@@ -18,6 +18,8 @@ type propagation struct {
 	waiters  []func(error)
 	// granted says that the hold was granted before and is being renewed.
 	granted bool
+	// notBefore is the earliest time at which a propagation of core.propagations ends.
+	notBefore time.Duration
 }
 
 // await calls done when all nodes have learned of the change.
@@ -69,7 +71,7 @@ func (d *core) finishPropagations(now time.Duration) {
 		d.drops[0].answer(d, nil)
 	}
 	d.propagations = slices.DeleteFunc(d.propagations, func(p *propagation) bool {
-		known := d.knownToAll(now, p.version)
+		known := now >= p.notBefore && d.knownToAll(now, p.version)
 		if known {
 			p.answer(d, nil)
 		}

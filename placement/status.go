@@ -2,6 +2,7 @@ package placement
 
 import (
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -57,10 +58,26 @@ func (d *Driver) CheckNodesReported() (err error) {
 
 func (d *core) nodesReported() error {
 	err := d.ready()
-	if err == nil && !d.cl.allAccountedFor(d.o.SuspectAfter) && d.o.Now()-d.since < d.o.SuspectAfter {
+	if err == nil && d.awaitsReports(d.o.Now()) {
 		return &api.UnavailableError{Reason: "the placement driver has just started and is waiting for the nodes to report"}
 	}
 	return err
+}
+
+// awaitsReports reports whether a node may still be about to report. The driver waits for its own node without a limit.
+func (d *core) awaitsReports(now time.Duration) bool {
+	own := d.cl.nodes[ids.StoreID(d.o.Self.StoreId)]
+	if own != nil && !own.reported {
+		return true
+	}
+	return now-d.since < d.o.SuspectAfter && !d.cl.allAccountedFor(d.o.SuspectAfter)
+}
+
+// hearsItself reports whether the driver has a recent and complete report of its own node. If not, that node is
+// overloaded, and the silence of the others may be its fault too.
+func (d *core) hearsItself(now time.Duration) bool {
+	own := d.cl.nodes[ids.StoreID(d.o.Self.StoreId)]
+	return own == nil || own.reported && own.silence(now) < d.o.SuspectAfter
 }
 
 // Held returns the number of timestamps that are held (rule C9), and the oldest of them, or 0 if there is none.
