@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json/jsontext"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -75,9 +74,9 @@ type Loader struct {
 	db     *client.DB
 	table  *tables.Table
 	spec   tables.Spec
-	names  []string // of spec
-	ofApp  bool     // the table belongs to an app or has a schema, so its records get the declared names
-	unique bool     // the table has a unique index
+	names  tables.Names // of spec
+	ofApp  bool         // the table belongs to an app or has a schema, so its records get the declared names
+	unique bool         // the table has a unique index
 	queue  chan *Record
 	room   *semaphore.Weighted     // for the bytes in queue
 	admit  func(bytes int64) error // waits for room, unless the loader has failed
@@ -164,8 +163,7 @@ func (l *Loader) Add(r Record) bool {
 // respell notes the names that a record has in another case, and corrects them as the write would. The record can
 // then be compared with the stored one.
 func (l *Loader) respell(record []byte) []byte {
-	respelled, changed := tables.Respell(record, l.names)
-	maps.Copy(l.spellings, changed)
+	respelled := tables.Respell(record, l.names, l.spellings)
 	if l.ofApp {
 		return respelled
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/internal/text/exactjson"
+	"github.com/locuskv/locus/internal/text/jsonlimit"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
@@ -83,7 +84,8 @@ func WriteRecords(ctx context.Context, db *client.DB, op txops.Op, text []byte) 
 		if err == io.EOF {
 			break
 		}
-		if err == nil && records[0][0] == '[' {
+		tooMany := jsonlimit.Longer(records[0], txops.MaxOps)
+		if err == nil && !tooMany && records[0][0] == '[' {
 			array := records[0]
 			records = nil
 			err = json.Unmarshal(array, &records)
@@ -91,7 +93,7 @@ func WriteRecords(ctx context.Context, db *client.DB, op txops.Op, text []byte) 
 		if err != nil {
 			return invalid("record %d is not valid JSON: %v", len(ops)+1, err)
 		}
-		if len(ops)+len(records) > txops.MaxOps {
+		if tooMany || len(ops)+len(records) > txops.MaxOps {
 			return invalid("one transaction can write up to %d records; use locus table import for more", txops.MaxOps)
 		}
 		for _, op.Record = range records {

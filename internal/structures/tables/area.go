@@ -138,31 +138,28 @@ func (a area) holds(key, logical []byte) bool {
 	return inside && begins && bytes.Equal(own, rest)
 }
 
-// page reads up to s.Limit keys of a span, and returns those in the area. If more is set, rest has yet to be read, even
-// if the page is empty. It leaves out the keys that lie between the area's parts in two partitions.
-func (a area) page(r txn.Reader, s txn.Span) (found []txn.Record, rest txn.Span, more bool, err error) {
+// page reads up to s.Limit keys of a span like scan, and returns those in the area. If more is set, rest has yet to be
+// read, even if the page is empty.
+func (a area) page(r txn.Reader, s txn.Span, patience int) (found []txn.Record, rest txn.Span, more bool, err error) {
 	found = make([]txn.Record, 0, min(s.Limit, usualRecords))
 	size := 0
-	err = scanUntil(r, a.keyspace, s, func(record txn.Record) bool {
+	rest, more, err = a.scan(r, s, patience, func(record txn.Record) bool {
+		if !a.contains(record.Key) {
+			return false
+		}
 		// A guest stops at the first record beyond pageBytes, which shows List that another page follows.
-		more = size > pageBytes && isGuest(r)
+		full := size > pageBytes && isGuest(r)
 		size += len(record.Value)
 		found = append(found, record)
-		return more
+		return full
 	})
-	if err != nil {
-		return nil, s, false, err
-	}
-	if more = more || len(found) == s.Limit; more {
-		s = a.beyond(s, found[len(found)-1].Key)
-	}
-	return slices.DeleteFunc(found, func(r txn.Record) bool { return !a.contains(r.Key) }), s, more, nil
+	return found, rest, more, err
 }
 
 // from is page for a pass over the whole area. An empty start begins the pass. It returns where to continue, or nil at
 // the end.
 func (a area) from(r txn.Reader, start []byte, limit int) (found []txn.Record, next []byte, err error) {
-	found, rest, more, err := a.page(r, a.rest(start, limit))
+	found, rest, more, err := a.page(r, a.rest(start, limit), longRun)
 	if more {
 		next = rest.Start
 	}

@@ -2,10 +2,10 @@ package tables
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"slices"
 
+	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -37,12 +37,11 @@ func (f Field) elements(object []byte, sparse bool) (packed [][]byte, _ error) {
 	if err != nil || at.raw == nil {
 		return nil, err
 	}
-	all, err := unmarshal[[]json.RawMessage](at.raw)
-	if err != nil {
+	if at.raw[0] != '[' {
 		return nil, fmt.Errorf("the field %q must be an array, but is %s", f.Name, clip(at.raw))
 	}
 
-	for _, raw := range all {
+	for raw := range rawjson.Values(at.raw) {
 		if string(raw) == "null" {
 			continue
 		}
@@ -122,12 +121,12 @@ func (f Field) rewrite(record, raw []byte, change func([]byte) []byte) []byte {
 	changed := raw
 	if !f.Array {
 		changed = change(raw)
-	} else if all, err := unmarshal[[]json.RawMessage](raw); err == nil {
-		elements := make([][]byte, len(all))
-		for i, element := range all {
-			elements[i] = change(element)
+	} else if bytes.HasPrefix(raw, []byte("[")) {
+		changed = []byte("[")
+		for element := range rawjson.Values(raw) {
+			changed = append(append(changed, change(element)...), ',')
 		}
-		changed = fmt.Appendf(nil, "[%s]", bytes.Join(elements, []byte(",")))
+		changed = append(bytes.TrimSuffix(changed, []byte(",")), ']')
 	}
 	if bytes.Equal(changed, raw) {
 		return record

@@ -236,18 +236,19 @@ type backfillPage struct {
 // scan fills the page from a span. Like area.page, it stops after s.Limit keys, but it also stops after batchBytes.
 func (p *backfillPage) scan(r txn.Reader, a area, s txn.Span) error {
 	size := 0
-	return scanUntil(r, a.keyspace, s, func(record txn.Record) bool {
+	rest, more, err := a.scan(r, s, longRun, func(record txn.Record) bool {
 		if a.contains(record.Key) {
 			p.records = append(p.records, record)
 		} else {
 			p.others++
 		}
 		size += len(record.Key) + len(record.Value)
-		if size >= batchBytes || len(p.records)+p.others == s.Limit {
-			p.next = a.beyond(txn.Span{}, record.Key).Start
-		}
-		return p.next != nil
+		return size >= batchBytes
 	})
+	if more {
+		p.next = rest.Start
+	}
+	return err
 }
 
 // get reads the records again by their keys, and leaves out those that are gone.

@@ -79,14 +79,15 @@ func (s *stored) markOpaque(opaque []string, fields []Field) (changed bool) {
 // definition is a parsed definition. It is shared, and must not be modified.
 type definition struct {
 	stored
-	raw        []byte
-	spec       Spec
-	names      []string // Spec.constrainedNames
-	primary    Index    // has the fields of the primary key
-	rows       area
-	defaultTTL time.Duration
-	indexes    []*index // in the order of stored.Indexes
-	live       []*index // those that writers maintain
+	raw         []byte
+	spec        Spec
+	names       Names // Spec.Names
+	constrained Names // the same without the fields that only the schema mentions
+	primary     Index // has the fields of the primary key
+	rows        area
+	defaultTTL  time.Duration
+	indexes     []*index // in the order of stored.Indexes
+	live        []*index // those that writers maintain
 }
 
 // index is a stored index.
@@ -165,7 +166,8 @@ func (t *Table) parseAnew(raw []byte) *definition {
 			d.live = append(d.live, x)
 		}
 	}
-	d.names = d.spec.constrainedNames()
+	d.names = d.spec.Names()
+	d.constrained = Spec{Key: d.spec.Key, Indexes: d.spec.Indexes, Required: d.Required}.Names()
 	return d
 }
 

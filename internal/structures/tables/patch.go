@@ -13,7 +13,7 @@ import (
 // so the patch {"email":null} removes the member "Email" if that is what an index has read.
 func (t *Table) Patch(tx txn.Tx, key []any, patch *Row) (*Row, error) {
 	return t.Update(tx, key, func(old *Row) (*Row, error) {
-		merged, err := old.spec.mergePatch(old.JSON, patch.JSON, nil)
+		merged, err := mergePatch(old.JSON, patch.JSON, old.readAs.names, 0)
 		if err != nil {
 			return nil, t.Errorf(ErrInvalid, "%w", err)
 		}
@@ -26,11 +26,7 @@ func (t *Table) Patch(tx txn.Tx, key []any, patch *Row) (*Row, error) {
 func (t *Table) ReplaceFields(tx txn.Tx, key []any, fields *Row) (*Row, error) {
 	return t.Update(tx, key, func(old *Row) (*Row, error) {
 		members := readObject(old.JSON)
-		changes := readObject(fields.JSON)
-		result := members
-		for _, change := range changes {
-			result = append(result, member{old.spec.spelling(nil, change.name, members, changes), change.value})
-		}
+		result := append(members, old.readAs.names.changesTo(members, fields.JSON)...)
 		return t.NewRow(result.sorted().appendTo(nil))
 	})
 }
@@ -38,65 +34,56 @@ func (t *Table) ReplaceFields(tx txn.Tx, key []any, fields *Row) (*Row, error) {
 // maxPatchDepth bounds the work of mergePatch, which decodes a nested object again at each level.
 const maxPatchDepth = 32
 
-// mergePatch applies a compact patch to the value at a path in a record. It returns nil if the patch removes the value.
-// Numbers keep their text.
-func (s *Spec) mergePatch(target, patch []byte, path [][]byte) ([]byte, error) {
+// mergePatch applies a compact patch to a value at some depth in a record, where the definition has the given names. It
+// returns nil if the patch removes the value. Numbers keep their text.
+func mergePatch(target, patch []byte, names Names, depth int) ([]byte, error) {
 	switch {
 	case string(patch) == "null":
 		return nil, nil
 	case patch[0] != '{':
 		return patch, nil
-	case len(path) == maxPatchDepth:
+	case depth == maxPatchDepth:
 		return nil, fmt.Errorf(`the field "set" has more than %d levels of objects`, maxPatchDepth)
 	}
 
 	members := readObject(target) // a target that is not an object has no members, so the patch replaces it
-	changes := readObject(patch)
-	result := members
-	for _, change := range changes {
-		name := s.spelling(path, change.name, members, changes)
-		merged, err := s.mergePatch(members.get(name), change.value, append(path, name))
+	changes := names.changesTo(members, patch)
+	for i, change := range changes {
+		var inner Names
+		if d := names.find(change.name); d != nil {
+			inner = d.inner
+		}
+		merged, err := mergePatch(members.get(change.name), change.value, inner, depth+1)
 		if err != nil {
 			return nil, err
 		}
-		result = append(result, member{name, merged})
+		changes[i].value = merged
 	}
-	return result.sorted().appendTo(make([]byte, 0, len(target)+len(patch))), nil
+	return append(members, changes...).sorted().appendTo(make([]byte, 0, len(target)+len(patch))), nil
 }
 
-// spelling returns the name of the member that a name in a patch refers to. That is usually the name itself. But if the
-// name matches one declared field, and the record has that field in another case that the patch does not use, it is the
-// record's spelling. members and changes are the objects at path in the record and in the patch.
-func (s *Spec) spelling(path [][]byte, name []byte, members, changes object) []byte {
-	if members.get(name) != nil {
-		return name
-	}
-	// This shortcut is only for small objects, because a search for each name of a patch takes quadratic time.
-	alike := func(m member) bool { return bytes.EqualFold(m.name, name) }
-	if len(members) <= 32 && !slices.ContainsFunc(members, alike) {
-		return name
-	}
-
-	// Find how the definition spells the name at this path.
-	var declared [][]byte
-	for _, field := range s.Names() {
-		parts := bytes.Split([]byte(field), []byte("."))
-		if len(parts) > len(path) && slices.EqualFunc(parts[:len(path)+1], append(path, name), bytes.EqualFold) {
-			declared = append(declared, parts[len(path)])
+// changesTo returns the members of a patch for an object, each under the name of the member that it refers to. That is
+// usually its own name. But if the name matches one declared field, and the object has that field only in other cases,
+// it is a spelling of the object that the patch does not use. Among those, the declared one is preferred.
+func (n Names) changesTo(members object, patch []byte) object {
+	changes := readObject(patch)
+	spellings := map[*declared][]byte{}
+	for _, m := range members {
+		d := n.find(m.name)
+		if d == nil || d.ambiguous || changes.get(m.name) != nil {
+			continue
+		}
+		if spellings[d] == nil || d.name == string(m.name) {
+			spellings[d] = m.name
 		}
 	}
-	declared = slices.CompactFunc(declared, bytes.Equal)
-	if len(declared) != 1 {
-		return name
-	}
 
-	// Among the record's spellings, prefer the declared one.
-	for _, m := range append(object{{declared[0], members.get(declared[0])}}, members...) {
-		if m.value != nil && alike(m) && changes.get(m.name) == nil {
-			return m.name
+	for i, change := range changes {
+		if name := spellings[n.find(change.name)]; name != nil && members.get(change.name) == nil {
+			changes[i].name = name
 		}
 	}
-	return name
+	return changes
 }
 
 // member is a member of a JSON object, with its name decoded. A nil value stands for its removal.
@@ -109,7 +96,10 @@ type object []member
 const usualMembers = 8
 
 // readObject returns the sorted members of a valid JSON value, if that is an object.
-func readObject(value []byte) object {
+func readObject(value []byte) object { return membersOf(value).sorted() }
+
+// membersOf is readObject in the order of the text, and with all repetitions.
+func membersOf(value []byte) object {
 	if !bytes.HasPrefix(bytes.TrimSpace(value), []byte("{")) {
 		return nil
 	}
@@ -117,7 +107,7 @@ func readObject(value []byte) object {
 	for name, value := range rawjson.Members(value) {
 		o = append(o, member{name, value})
 	}
-	return o.sorted()
+	return o
 }
 
 // sorted orders the members by name in place, and keeps only the last one with each name.

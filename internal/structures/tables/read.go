@@ -202,7 +202,7 @@ func (t *Table) Keys(r txn.Reader, q Query) iter.Seq2[[]byte, error] {
 		p.span.Limit = 1024
 		for more := true; more; {
 			var found []txn.Record
-			if found, p.span, more, err = p.area().page(r, p.span); err != nil {
+			if found, p.span, more, err = p.area().page(r, p.span, patienceOf(r)); err != nil {
 				yield(nil, err)
 				return
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/txn"
 )
@@ -128,8 +129,17 @@ func (r *Row) lacks(field string) bool { return !Field{Name: field}.IsSet(bytes.
 
 // checkRequired returns an error unless r has the fields that it needs to replace old, which may be nil.
 func (s scope) checkRequired(old, r *Row) error {
-	for i, name := range append(slices.Clip(s.Required), s.Unchecked...) {
-		if !r.lacks(name) {
+	names := append(slices.Clip(s.Required), s.Unchecked...)
+	if len(names) == 0 {
+		return nil
+	}
+
+	// One pass finds the fields at the top level. Only the others need a search of their own.
+	members := readObject(Respell(r.JSON, s.constrained, nil))
+	for i, name := range names {
+		value := members.get([]byte(name))
+		isSet := value != nil && string(value) != "null" && !strings.Contains(name, ".")
+		if isSet || !r.lacks(name) {
 			continue
 		}
 		// A record that lacks an unchecked field already can still be changed.

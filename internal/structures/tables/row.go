@@ -19,8 +19,8 @@ type Row struct {
 	Record any // the result of Mapping.Decode for the JSON; nil if the handle has no mapping
 	// Warning is set if a query for a zero value has selected the row although it lacks the field.
 	Warning string
-	key     []byte // the packed primary key
-	spec    *Spec  // the definition under which the row was read
+	key     []byte      // the packed primary key
+	readAs  *definition // the definition under which the row was read
 }
 
 // Key returns the primary key of a row that was read.
@@ -29,7 +29,7 @@ func (r *Row) Key() tuple.Tuple { return unpacked(r.key) }
 // Compare compares a field of a row that was read with a JSON value, as an index would. ok is false unless the table
 // declares the field, and both values have its type.
 func (r *Row) Compare(name string, value []byte) (order int, ok bool) {
-	fields := r.spec.TypedFields()
+	fields := r.readAs.spec.TypedFields()
 	i := slices.IndexFunc(fields, func(f Field) bool { return f.Name == name && !f.Array })
 	at, err := lookup(bytes.TrimSpace(r.JSON), name)
 	if i < 0 || err != nil || at.raw == nil {
@@ -272,7 +272,7 @@ func (s scope) checkGiven(r *Row) error {
 func (s scope) decode(value []byte) (*Row, error) {
 	r, err := s.decodeJSON(value)
 	if err == nil {
-		r.spec = &s.spec
+		r.readAs = s.definition
 		r.key, err = s.packKey(r, s.spec.Key)
 	}
 	return r, err
@@ -292,7 +292,7 @@ func (s scope) decodeAt(key, value []byte) (*Row, error) {
 		return nil, &RecordError{s.name, key, err}
 	}
 
-	r.spec = &s.spec
+	r.readAs = s.definition
 	r.key = logical
 	return r, nil
 }

@@ -167,6 +167,14 @@ func (s Schema) Check(record, old []byte) error {
 	}
 
 	present := append(make([]bool, 0, usualColumns), make([]bool, len(s))...)
+	var before object // old is read only if a member breaks the schema
+	oldValue := func(name []byte) []byte {
+		if before == nil {
+			before = readObject(old)
+		}
+		return before.get(name)
+	}
+
 	i := -1
 	for name, value := range rawjson.Members(record) {
 		// Most records have their fields in the order of the schema.
@@ -182,7 +190,7 @@ func (s Schema) Check(record, old []byte) error {
 			present[i] = true
 			err = s[i].check(value)
 		}
-		if err != nil && !bytes.Equal(value, memberOf(old, string(name))) {
+		if err != nil && !bytes.Equal(value, oldValue(name)) {
 			return err
 		}
 	}
@@ -191,16 +199,11 @@ func (s Schema) Check(record, old []byte) error {
 		if present[i] || c.Optional {
 			continue
 		}
-		if old == nil || memberOf(old, c.Name) != nil {
+		if old == nil || oldValue([]byte(c.Name)) != nil {
 			return fmt.Errorf("the field %q is missing", c.Name)
 		}
 	}
 	return nil
-}
-
-// memberOf returns the value of the member with exactly a name in a valid JSON object, which may be nil.
-func memberOf(object []byte, name string) []byte {
-	return readObject(object).get([]byte(name))
 }
 
 // check returns an error unless a valid JSON value has the type of the column.
@@ -263,15 +266,27 @@ func (w *writer) checkSchema(old, r *Row) error {
 		return nil
 	}
 
-	for _, f := range w.Schema.Fields() {
-		if at, _ := lookup(r.JSON, f.Name); f.Type == "integer" && at.raw != nil {
-			r.JSON = f.rewrite(r.JSON, at.raw, f.withoutFraction)
+	if !w.verbatim {
+		r.JSON = Respell(r.JSON, w.names, nil)
+	}
+	r.JSON = w.Schema.withoutFractions(r.JSON)
+	return w.schemaError(r, before)
+}
+
+// withoutFractions applies Field.withoutFraction to all fields of a record.
+func (s Schema) withoutFractions(record []byte) []byte {
+	fields := make(map[string]Field, len(s))
+	for _, c := range s {
+		fields[c.Name] = c.field()
+	}
+
+	members := membersOf(record)
+	for i, m := range members {
+		if f := fields[string(m.name)]; f.Type == "integer" {
+			members[i].value = f.rewrite(m.value, m.value, f.withoutFraction)
 		}
 	}
-	if !w.verbatim {
-		r.JSON, _ = Respell(r.JSON, w.spec.Names())
-	}
-	return w.schemaError(r, before)
+	return members.appendTo(nil)
 }
 
 func (s scope) schemaError(r *Row, before []byte) error {

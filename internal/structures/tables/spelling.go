@@ -2,10 +2,11 @@ package tables
 
 import (
 	"bytes"
-	"slices"
+	"cmp"
+	"strings"
+	"unicode"
 
 	"github.com/locuskv/locus/internal/structures/appfmt"
-	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -13,60 +14,91 @@ import (
 // encoding/json does. JavaScript code does not ignore case, so the tables of an app store such a member under the
 // declared name. Other tables keep the name as it was written, because their programs may read it by that name.
 
-// miscased is a member of a record whose name has another case than in the definition.
-type miscased struct {
-	written, declared string
-	value             []byte // part of the record
+// Names has the names of a definition's fields at one level of a record, each under its folded form.
+type Names map[string]*declared
+
+// declared is a field, or an object on the way to one.
+type declared struct {
+	name      string
+	ambiguous bool  // the definition also has the name in another case
+	inner     Names // of the fields within it
 }
 
-// Names returns the names of all fields that the definition mentions. It may repeat some.
-func (s Spec) Names() []string {
-	names := s.constrainedNames()
-	for _, c := range s.Schema {
-		names = append(names, c.Name)
+// fold returns the same text for names that differ only in case.
+func fold(name string) string {
+	return strings.Map(func(c rune) rune { return unicode.ToLower(unicode.ToUpper(c)) }, name)
+}
+
+// Names returns the names of all fields that the definition mentions.
+func (s Spec) Names() Names {
+	names := Names{}
+	for _, name := range s.Required {
+		names.add(name)
 	}
-	return names
-}
-
-// constrainedNames is Names without the fields that only the schema mentions.
-func (s Spec) constrainedNames() []string {
-	names := slices.Clone(s.Required)
 	for _, f := range s.Fields() {
-		names = append(names, f.Name)
+		names.add(f.Name)
+	}
+	for _, c := range s.Schema {
+		names.add(c.Name)
 	}
 	return names
 }
 
-// Respell renames the members of a valid JSON object that differ only in case from the given names. changed maps each
-// declared name to the spelling that it has replaced. Respell skips a field that the record has in several cases. It
-// does not modify record.
-func Respell(record []byte, names []string) (_ []byte, changed map[string]string) {
-	for _, name := range names {
-		for { // each pass corrects one part of a name such as address.city
-			at, _ := lookup(record, name)
-			if at.miscased == nil || at.ambiguous {
-				break
+// add adds a name such as address.city.
+func (n Names) add(name string) {
+	for _, part := range strings.SplitN(name, ".", maxPatchDepth+1) {
+		d := cmp.Or(n[fold(part)], &declared{name: part, inner: Names{}})
+		d.ambiguous = d.ambiguous || d.name != part
+		n[fold(part)] = d
+		n = d.inner
+	}
+}
+
+// find returns the field that a member's name matches, or nil.
+func (n Names) find(name []byte) *declared {
+	// fold also merges the Turkish forms of the letter i, which encoding/json does not.
+	if d := n[fold(string(name))]; d != nil && strings.EqualFold(d.name, string(name)) {
+		return d
+	}
+	return nil
+}
+
+// Respell renames the members of a valid JSON value that differ only in case from the given names. It skips a field that
+// the record or the definition has in several cases, and does not modify record. Unless replaced is nil, Respell adds
+// each declared name to it, with the spelling that it has replaced.
+func Respell(record []byte, names Names, replaced map[string]string) []byte {
+	if len(names) == 0 {
+		return record
+	}
+
+	members := membersOf(record)
+	matches := map[*declared]int{}
+	for _, m := range members {
+		matches[names.find(m.name)]++
+	}
+
+	changed := false
+	for i, m := range members {
+		d := names.find(m.name)
+		if d == nil || matches[d] > 1 {
+			continue
+		}
+
+		members[i].value = Respell(m.value, d.inner, replaced)
+		miscased := d.name != string(m.name) && !d.ambiguous
+		changed = changed || miscased || !bytes.Equal(members[i].value, m.value)
+		if miscased {
+			members[i].name = []byte(d.name)
+			if replaced != nil {
+				replaced[d.name] = string(m.name)
 			}
-			record = at.miscased.rename(record)
-			if changed == nil {
-				changed = map[string]string{}
-			}
-			changed[at.miscased.declared] = at.miscased.written
 		}
 	}
-	return record, changed
-}
 
-// rename returns a copy of the record in which the member has its declared name.
-func (m *miscased) rename(record []byte) []byte {
-	// Search backward from the member's value for the quotes around its name.
-	valueOffset := cap(record) - cap(m.value)
-	closing := bytes.LastIndexByte(record[:valueOffset], '"')
-	opening := bytes.LastIndexByte(record[:closing], '"')
-	for record[opening-1] == '\\' { // the quote is part of the name
-		opening = bytes.LastIndexByte(record[:opening], '"')
+	if !changed {
+		return record
 	}
-	return slices.Concat(record[:opening], rawjson.AppendQuoted(nil, m.declared), record[closing+1:])
+	return members.appendTo(nil)
 }
 
 // Verbatim returns a handle that stores names as they are written. An app's own code uses it, because code that writes
@@ -90,8 +122,8 @@ func (w *writer) respell(r *Row) error {
 	if !w.Partitioned() || w.verbatim {
 		return nil
 	}
-	respelled, changed := Respell(r.JSON, w.names)
-	if changed == nil {
+	respelled := Respell(r.JSON, w.constrained, nil)
+	if bytes.Equal(respelled, r.JSON) {
 		return nil
 	}
 

@@ -23,8 +23,7 @@ type found struct {
 	null      bool   // the field is null
 	orphan    bool   // an enclosing object is missing or null
 	ambiguous bool   // several members on the way have the same name, if case is ignored
-	// miscased is the last member on the way whose name has another case than the field's, or nil.
-	miscased *miscased
+	miscased  bool   // the name of a member on the way has another case than the field's
 }
 
 // lookup finds a field in a valid JSON object. It prefers a member with the exact name to one that differs in case.
@@ -37,20 +36,19 @@ func lookup(object []byte, name string) (f found, _ error) {
 		if f.raw[0] != '{' {
 			return f, fmt.Errorf("the field %q is inside %s, which is not an object", name, clip(f.raw))
 		}
-		var written, value []byte
+		var value []byte
 		exact := false
 		for member, v := range rawjson.Members(f.raw) {
 			if same := string(member) == part; same || bytes.EqualFold(member, []byte(part)) {
 				f.ambiguous = f.ambiguous || value != nil
 				if same || !exact {
-					written = member
 					value = v
 					exact = same
 				}
 			}
 		}
 		if value != nil && !exact {
-			f.miscased = &miscased{string(written), part, value}
+			f.miscased = true
 		}
 		if f.raw, f.null = value, string(value) == "null"; f.null {
 			f.raw = nil
@@ -146,7 +144,7 @@ func (f Field) Misspelled(object []byte) bool {
 		return false
 	}
 	at, _ := lookup(bytes.TrimSpace(object), f.Name) // Given reports the error
-	return at.miscased != nil
+	return at.miscased
 }
 
 var zeros = map[string]any{

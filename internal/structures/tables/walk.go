@@ -106,7 +106,7 @@ func (p *plan) amongZeros(position []byte) bool {
 // without the effect of the transaction's later writes.
 func (p *plan) page(r txn.Reader) (found []txn.Record, rest txn.Span, more bool, err error) {
 	a := p.area()
-	if found, rest, more, err = a.page(r, p.span); err != nil {
+	if found, rest, more, err = a.page(r, p.span, patienceOf(r)); err != nil {
 		return nil, rest, false, err
 	}
 

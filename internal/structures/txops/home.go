@@ -44,7 +44,7 @@ func (o *Op) recordKey(t *tables.Table, spec tables.Spec) ([]byte, error) {
 	if o.Record == nil {
 		return t.KeyOf(spec, values(o.Key))
 	}
-	row, err := t.NewRow(o.Record)
+	row, err := rowOf(t, o.Record)
 	if err != nil {
 		return nil, err
 	}

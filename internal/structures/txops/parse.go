@@ -7,11 +7,21 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/locuskv/locus/internal/text/jsonlimit"
 	"github.com/locuskv/locus/internal/text/rawjson"
 )
 
+// CheckSize returns an error for JSON with operations that is too large to be decoded. It skips the arguments that stay
+// JSON, such as records, which have limits of their own.
+func CheckSize(text []byte) error {
+	return jsonlimit.Check(text, jsonlimit.Operations, "record", "set", "payload", "argument", "map_argument")
+}
+
 // Parse decodes JSON, such as an Op or a list of them, and refuses unknown fields. Its error is a *Refusal.
 func Parse(text []byte, v any) error {
+	if err := CheckSize(text); err != nil {
+		return invalid("%v", err)
+	}
 	if op, ok := v.(*Op); ok && op.parseUsual(text) {
 		return nil
 	}

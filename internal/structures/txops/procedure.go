@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/text/jsonlimit"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -16,6 +17,9 @@ const Refused = 1
 // DoList implements Procedure: it runs a JSON array of operations with DoAll, and returns a JSON array of their
 // results. The procedure's codec is raw, so that records keep their text.
 func DoList(tx txn.Tx, list []byte) ([]byte, error) {
+	if jsonlimit.Longer(list, MaxOps) {
+		return nil, invalid("there are more operations than the limit of %d", MaxOps)
+	}
 	var ops []Op
 	if err := Parse(list, &ops); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/locuskv/locus/internal/base/lists"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
@@ -39,8 +40,18 @@ func onTable(f func(txn.Tx, *tables.Table, *Op) (json.RawMessage, error)) func(t
 	}
 }
 
+// rowOf returns the row for a record or a patch. Either can be longer than the row that is stored, so rowOf refuses only
+// those that are far too long, before they are taken apart.
+func rowOf(t *tables.Table, text []byte) (*tables.Row, error) {
+	row, err := t.NewRow(text)
+	if err == nil && len(row.JSON) > 2*keys.MaxValueLen {
+		return nil, keys.CheckValue(row.JSON)
+	}
+	return row, err
+}
+
 func insert(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
-	row, err := t.NewRow(o.Record)
+	row, err := rowOf(t, o.Record)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +59,7 @@ func insert(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 }
 
 func put(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
-	row, err := t.NewRow(o.Record)
+	row, err := rowOf(t, o.Record)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +67,7 @@ func put(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 }
 
 func update(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
-	patch, err := t.NewRow(o.Set)
+	patch, err := rowOf(t, o.Set)
 	if err != nil {
 		return nil, err
 	}
