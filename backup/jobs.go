@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/locuskv/locus/client"
@@ -12,8 +13,8 @@ import (
 
 // Omission names something that a backup does not have, or that a restore has not brought back.
 type Omission struct {
-	// Kind is "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "messages", "function",
-	// "versions", "users", "user", "grant", "revocations", "locks", "quota", "audit", "rules" or "atomicity".
+	// Kind is "sink", "trigger", "schedule", "window", "job", "backlog", "tasks", "jobs" for all of them, "messages",
+	// "function", "versions", "users", "user", "grant", "revocations", "locks", "quota", "audit", "rules" or "atomicity".
 	Kind     string `json:"kind"`
 	Name     string `json:"name,omitempty"`     // the id of a job, or the name of a function or a user
 	Keyspace string `json:"keyspace,omitempty"` // its name in the backup
@@ -110,7 +111,10 @@ func restorable(k client.JobKind) bool {
 	return k == client.JobTrigger || k == client.JobSchedule || k == client.JobWindow
 }
 
-const tasksOmitted = "waiting and dead tasks are backed up only by an administrator, from cluster version 15"
+const (
+	tasksOmitted   = "waiting and dead tasks are backed up only by an administrator, from cluster version 15"
+	backlogOmitted = "the job is so far behind that its changes are not kept, so it cannot continue after a restore of this backup"
+)
 
 // jobs saves the definitions of the jobs of the backup's keyspaces, and names what it can't save.
 func (c *creator) jobs(ctx context.Context) (*savedJobs, error) {
@@ -122,6 +126,9 @@ func (c *creator) jobs(ctx context.Context) (*savedJobs, error) {
 	for _, d := range cluster.jobs {
 		if c.plan.byID[d.Keyspace].Name != "" || c.plan.byID[d.Into].Name != "" {
 			saved.add(d, cluster)
+		}
+		if c.pending != nil && slices.Contains(c.pending.Lost, d.ID) {
+			saved.Omitted = append(saved.Omitted, Omission{Kind: "backlog", Name: d.ID, Keyspace: c.plan.byID[d.Keyspace].Name, Reason: backlogOmitted})
 		}
 	}
 	if c.pending != nil {

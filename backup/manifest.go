@@ -91,10 +91,11 @@ type part struct {
 	Files    []file `json:"files,omitempty"` // in the order of their records; only in manifests and records of parts
 }
 
-// partRecord is the content of a file in partFolder: a part that is complete.
+// partRecord is the content of a file in partFolder: a part that is complete, or else the pending work.
 type partRecord struct {
-	Part  int    `json:"part"` // its index in the plan
-	Files []file `json:"files"`
+	Part    int          `json:"part"` // its index in the plan
+	Files   []file       `json:"files"`
+	Pending *pendingWork `json:"pending,omitempty"`
 }
 
 // file is a file of records: a packed batch (package packed) with whole user keys, in the order of the keyspace.
@@ -272,7 +273,7 @@ func (m *manifest) check(cluster, id string) error {
 			return err
 		}
 	}
-	if m.Pending != nil && slices.ContainsFunc(m.Pending.Files, entryFile.invalid) {
+	if m.Pending != nil && !m.Pending.valid() {
 		return errors.New("a file of pending work has an invalid entry")
 	}
 	return checkFunctions(m.Functions)

@@ -21,13 +21,24 @@ type pendingWork struct {
 	Files []entryFile `json:"files,omitempty"`
 	// Jobs are the names of the triggers and window jobs whose unhandled changes the files have.
 	Jobs []string `json:"jobs,omitempty"`
+	// Lost are the ids of the jobs that were so far behind that the cluster had dropped those changes.
+	Lost []string `json:"lost,omitempty"`
 }
 
-// writePending saves the work that is waiting at the backup's timestamp. It comes before the records, because jobs keep the
-// changes that they have not handled only until they have.
+func (p *pendingWork) valid() bool { return !slices.ContainsFunc(p.Files, entryFile.invalid) }
+
+var errTooLate = errors.New("the cluster has dropped changes that a job had not handled at the backup's timestamp: make a new one")
+
+// writePending saves the work that is waiting at the backup's timestamp. The backup's hold does not keep the changes before
+// that timestamp, and jobs keep them only until they have handled them. So this comes before the records, and a process that
+// resumes the backup uses what an earlier one has saved.
 func (c *creator) writePending(ctx context.Context) error {
 	mayHaveApps := slices.ContainsFunc(c.plan.Keyspaces, func(k keyspace) bool { return k.Elements == 1 })
 	if c.noJobs || c.restricted && !mayHaveApps || c.version < uint32(version.Restores) {
+		c.pending = nil
+		return nil
+	}
+	if c.pending != nil {
 		return nil
 	}
 	w := &entryWriter{repo: c.repo, folder: c.place.folder(), prefix: "pending-" + c.process}
@@ -40,9 +51,12 @@ func (c *creator) writePending(ctx context.Context) error {
 	}
 	if err == nil {
 		err = w.flush(ctx)
-		c.pending.Files = w.files
 	}
-	return err
+	if err != nil || len(w.files) == 0 {
+		return err
+	}
+	c.pending.Files = w.files
+	return c.repo.write(ctx, partFile, c.place.file(partFolder+"/"+w.prefix), partRecord{Pending: c.pending})
 }
 
 // savePending emits the key records as of the backup's timestamp, and the changes that jobs have not handled. emit is safe
@@ -63,8 +77,21 @@ func (c *creator) savePending(ctx context.Context, emit func(changelog.Entry) er
 	if err != nil {
 		return err
 	}
-	c.pending.Jobs, err = unread.Save(ctx, c.db, hlc.Timestamp(c.plan.Timestamp), c.patience.longest, func(change *locuspb.Change) error {
+	saved, lost, err := unread.Save(ctx, c.db, hlc.Timestamp(c.plan.Timestamp), c.patience.longest, func(change *locuspb.Change) error {
 		return emit(changelog.Entry{Change: change})
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	c.pending.Jobs = saved
+	for _, job := range lost {
+		// The age of the missing changes is the job's lag plus the backup's own age. If the backup's part is the larger one, a
+		// new backup is likely to get them. Otherwise this one goes on, so that a slow job does not prevent all backups.
+		tooLateAfter := client.Timestamp(c.plan.Timestamp).Time().Add(job.Lag)
+		if left, _ := c.clock.Left(tooLateAfter); left < 0 {
+			return errTooLate
+		}
+		c.pending.Lost = append(c.pending.Lost, job.ID)
+	}
+	return nil
 }

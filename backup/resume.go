@@ -73,7 +73,7 @@ func (c *creator) resume(ctx context.Context, cluster string, o CreateOptions) e
 	return nil
 }
 
-// findParts reads which parts are complete. One whose record can't be read is saved again.
+// findParts reads which parts and which pending work earlier processes have saved. Whatever has no readable record is saved again.
 func (c *creator) findParts(ctx context.Context) error {
 	c.files = make([][]file, len(c.plan.Parts))
 	names, err := c.repo.files.List(ctx, c.place.file(partFolder))
@@ -84,13 +84,18 @@ func (c *creator) findParts(ctx context.Context) error {
 	return parallel.Limited(ctx, len(names), atOnce, func(ctx context.Context, i int) error {
 		var part partRecord
 		err := c.repo.description(ctx, partFile, c.place.file(partFolder+"/"+names[i]), &part)
-		wrong := part.Part < 0 || part.Part >= len(c.files) || part.Files == nil
-		if err != nil || wrong || c.plan.checkFiles(part.Part, part.Files) != nil {
+		if err != nil {
 			return ctx.Err()
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		c.files[part.Part] = part.Files
+		if part.Pending != nil && part.Pending.valid() {
+			c.pending = part.Pending
+		}
+		known := part.Part >= 0 && part.Part < len(c.files) && part.Files != nil
+		if known && c.plan.checkFiles(part.Part, part.Files) == nil {
+			c.files[part.Part] = part.Files
+		}
 		return nil
 	})
 }

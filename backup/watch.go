@@ -63,7 +63,7 @@ var errTooOld = fmt.Errorf("its data is older than %.0f hours: make a new one", 
 func resumable(err error) bool {
 	return !errors.As(err, new(*StoreFullError)) && !errors.As(err, new(*KeyspaceChangedError)) &&
 		!errors.As(err, new(*client.TimestampUnavailableError)) && !errors.Is(err, errDeleted) && !errors.Is(err, errTooOld) &&
-		!errors.As(err, new(*client.ClusterReplacedError)) &&
+		!errors.As(err, new(*client.ClusterReplacedError)) && !errors.Is(err, errTooLate) &&
 		!errors.As(err, new(*client.LimitError)) // the timestamp was held for as long as the cluster allows
 }
 

@@ -3,6 +3,7 @@ package jobstate
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -69,21 +70,32 @@ const unremoved = "\x00"
 // piecesAtOnce is how many pieces of a job are read at a time.
 const piecesAtOnce = 32
 
+// Lost is a job whose unhandled changes the cluster does not keep any more.
+type Lost struct {
+	ID string
+	// Lag is how far the job was behind the timestamp of the backup, in a piece whose changes are missing.
+	Lag time.Duration
+}
+
 // Save emits the changes up to a timestamp that the jobs had not handled. It returns the names of the jobs for which that
-// succeeded, which it can't if their changes are not kept any more. emit must be safe for concurrent use.
-func (u *Unread) Save(ctx context.Context, db *client.DB, at hlc.Timestamp, patience time.Duration, emit func(*locuspb.Change) error) (saved []string, _ error) {
+// succeeded, and the jobs whose changes are gone. A job whose keyspace was dropped is in neither list. emit must be safe for
+// concurrent use.
+func (u *Unread) Save(
+	ctx context.Context, db *client.DB, at hlc.Timestamp, patience time.Duration, emit func(*locuspb.Change) error,
+) (saved []string, lost []Lost, _ error) {
 	if len(u.pieces) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	jobs, err := db.JobDefinitions(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	room := feedread.NewRoom()
 	for _, d := range jobs {
 		name, _, _ := strings.Cut(d.Names, "\n")
 		pieces := u.pieces[name]
-		var lost atomic.Bool
+		lags := make([]time.Duration, len(pieces)) // of the pieces whose changes are missing
+		var missing atomic.Bool
 		err := parallel.Limited(ctx, len(pieces), piecesAtOnce, func(ctx context.Context, i int) error {
 			// NB: all jobs ask for the same details, because a restore keeps only one copy of a change.
 			r := feedread.Request{Span: pieces[i].Span, From: pieces[i].Done, To: at, Previous: true, Expiries: true, Patience: patience, Room: room}
@@ -93,20 +105,24 @@ func (u *Unread) Save(ctx context.Context, db *client.DB, at hlc.Timestamp, pati
 					return emit(&locuspb.Change{Key: c.Key, Deleted: true, Timestamp: uint64(at), Expires: c.Expires, Previous: valueOf(c), Job: []byte(unremoved)})
 				})
 			}
-			if errors.As(err, new(*client.TimestampUnavailableError)) || errors.As(err, new(*client.KeyspaceNotFoundError)) {
-				lost.Store(true)
+			if errors.As(err, new(*client.TimestampUnavailableError)) {
+				lags[i] = at.Sub(pieces[i].Done)
+				missing.Store(true)
 				return nil
 			}
 			return err
 		})
-		if err != nil {
-			return nil, err
-		}
-		if len(pieces) > 0 && !lost.Load() {
+		switch {
+		case len(pieces) == 0, errors.As(err, new(*client.KeyspaceNotFoundError)):
+		case err != nil:
+			return nil, nil, err
+		case missing.Load():
+			lost = append(lost, Lost{ID: d.ID, Lag: slices.Max(lags)})
+		default:
 			saved = append(saved, name)
 		}
 	}
-	return saved, nil
+	return saved, lost, nil
 }
 
 // valueOf returns the value of a put. It is never nil, which as a previous value would say that there was no record.

@@ -30,7 +30,7 @@ func TestW12ABacklogHasReplacedExpiredRecords(t *testing.T) {
 	inFakeTime(t, func(w *world, _ *rand.Rand) {
 		names := []string{"with", "without"}
 		for _, name := range names {
-			w.trigger(name, client.Trigger{Run: "log", Previous: true, Expiries: name == "with"})
+			w.trigger(name, client.Trigger{Run: "log", Previous: true, NoExpiries: name != "with"})
 		}
 		sessions := w.trigger("sessions", client.Trigger{Run: "total", Previous: true, Expiries: true})
 		w.pause(append(names, "sessions")...)

@@ -340,7 +340,10 @@ func TestAJobThatHasLostChangesDoesNotContinue(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		fill(w, ks, "g2/", 1) // an idle store discards no history
 		time.Sleep(5 * time.Minute)
-		done, err := backup.Restore(w.Context(), w.db, w.repo, w.backup(), backup.RestoreOptions{Replace: true, PauseJobs: true})
+		info, err := backup.Create(w.Context(), w.db, w.repo, backup.CreateOptions{Init: true})
+		require.NoError(w, err)
+		require.Regexp(w, "backlog orders of keyspace orders: .*cannot continue", info.Omitted)
+		done, err := backup.Restore(w.Context(), w.db, w.repo, info.ID, backup.RestoreOptions{Replace: true, PauseJobs: true})
 		require.NoError(w, err)
 		require.Regexp(w, "the backup lacks changes", done.Jobs)
 		require.ErrorContains(w, w.db.Job("orders").Resume(w.Context()), "--from-now")
