@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/protolimit"
 )
 
 // Codec returns the gRPC codec for the connections of clients and nodes. It is gRPC's own codec, except for the
@@ -15,9 +16,15 @@ import (
 //
 // Each connection and each server is given the codec explicitly. Registering it with gRPC would change the codec of
 // the whole process.
-func Codec() encoding.CodecV2 { return codec{encoding.GetCodecV2(proto.Name)} }
+func Codec() encoding.CodecV2 { return codec{encoding.GetCodecV2(proto.Name), false} }
 
-type codec struct{ encoding.CodecV2 }
+// ServerCodec is Codec for the server of a node. It refuses a request that would take too much memory once it is decoded.
+func ServerCodec() encoding.CodecV2 { return codec{encoding.GetCodecV2(proto.Name), true} }
+
+type codec struct {
+	encoding.CodecV2
+	limited bool
+}
 
 // buffers has a tier for each power of two. gRPC's own pool has none between 32 KiB and 1 MiB, and clears a buffer each
 // time that it hands it out: a frame of 40 KiB would cost the clearing of 1 MiB.
@@ -71,11 +78,17 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 
 // Unmarshal decodes data into v. gRPC has just made v, so nothing has to be merged.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	f, ok := frameOf(v)
-	if !ok {
-		return c.CodecV2.Unmarshal(data, v)
-	}
 	b := data.MaterializeToBuffer(buffers)
 	defer b.Free()
+	f, isFrame := frameOf(v)
+	if c.limited {
+		if err := protolimit.Check(v, b.ReadOnlyData(), isFrame); err != nil {
+			return err
+		}
+	}
+
+	if !isFrame {
+		return c.CodecV2.Unmarshal(mem.BufferSlice{b}, v)
+	}
 	return f.UnmarshalVT(b.ReadOnlyData()) // UnmarshalVT copies what it keeps, so the buffer can be freed
 }

@@ -77,7 +77,7 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 // keyspaces, their ranges need not be available. A timestamp of all keyspaces is tried first, because it wakes no range.
 func (s selection) freshFor(ctx context.Context, db *client.DB, chosen []keyspace) (client.ReadOption, error) {
 	if len(s.Selected)+len(s.Excluded) == 0 {
-		return client.Linearizable(), nil
+		return client.FreshSnapshot(), nil
 	}
 	briefly, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -95,7 +95,7 @@ func (s selection) freshFor(ctx context.Context, db *client.DB, chosen []keyspac
 	if at := slices.Max(fresh); at != 0 {
 		return client.AtTimestamp(at), err
 	}
-	return client.Linearizable(), err
+	return client.FreshSnapshot(), err
 }
 
 // choice is what a list of the cluster's keyspaces means for a backup.

@@ -56,8 +56,7 @@ type BulkEvents struct {
 //
 // Each write is atomic and takes effect exactly once. There is no atomicity across writes, and writes to different
 // keys have no order. Writes to the same key take effect in the order in which they were given, so the last one remains.
-// If several writes to a key are waiting, the writer may send only the last of them, as if they had taken effect
-// immediately one after another. A write that the DB makes in another way, such as Keyspace.Put, can take effect before
+// Each of them takes a round trip. A write that the DB makes in another way, such as Keyspace.Put, can take effect before
 // earlier writes of the writer; call Flush first if it must not.
 //
 // The first error ends the writer, and so does the end of its context. From then on it accepts nothing, and all methods,
@@ -146,8 +145,8 @@ type bulkWrite struct {
 	id       clientcore.OpID    // the operation of the last submission; guarded by BulkWriter.mu
 	sentAt   clientcore.Instant // when it was last submitted, other than after being skipped
 	// Other writes to the same key: see bulkorder.go.
-	superseded, followers []*bulkWrite
-	sameCondition         int
+	followers     []*bulkWrite
+	sameCondition int
 }
 
 func (b *bulkWrite) write() *locuspb.WriteRequest { return b.req.GetWrite() }
@@ -531,14 +530,12 @@ func (w *BulkWriter) finished(b *bulkWrite, d clientcore.Done, replaced *uint64)
 	var refused *api.ConditionError
 	switch {
 	case d.Err == nil:
-		ended = append(ended, b.superseded...)
 		w.acknowledged(b, Timestamp(d.Response.Timestamp), replaced)
 	case errors.As(d.Err, &refused) && w.events.Refused != nil && refused.Exists && refused.Key == nil:
 		ended, next = nil, b.reissue(b.write().Conditions)
 	case errors.As(d.Err, &refused) && w.events.Refused != nil:
 		ended, next = w.refused(b, refused)
 	default:
-		ended = append(ended, b.superseded...) // they were never sent
 		w.ks.invalidateLayout(d.Err)
 	}
 	w.mu.Lock()

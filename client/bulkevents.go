@@ -103,7 +103,7 @@ func (t *ownWrites) place(key []byte) (block *[8]uint64, bits [filterHashes]uint
 	return block, bits
 }
 
-// acknowledged calls BulkEvents.Replaced for what a write replaced, and for the writes that it superseded.
+// acknowledged calls BulkEvents.Replaced for what a write replaced.
 func (w *BulkWriter) acknowledged(b *bulkWrite, at Timestamp, replaced *uint64) {
 	if !w.tracksReplaced() {
 		return
@@ -111,8 +111,6 @@ func (w *BulkWriter) acknowledged(b *bulkWrite, at Timestamp, replaced *uint64) 
 	w.calls.Lock()
 	defer w.calls.Unlock()
 	global := b.mutation.Key
-	all := append(b.superseded[:len(b.superseded):len(b.superseded)], b)
-	first := all[0]
 	defer w.own.add(global, at)
 	if w.events.Replaced == nil {
 		return
@@ -123,15 +121,10 @@ func (w *BulkWriter) acknowledged(b *bulkWrite, at Timestamp, replaced *uint64) 
 			w.shared.Store(true) // for such a write, a node looks for a record only if others write to the range
 		}
 		if was := Timestamp(*replaced); was != 0 {
-			w.events.Replaced(BulkReplaced{Key: b.key(), Number: first.number, Timestamp: was, Own: w.own.own(global, was)})
+			w.events.Replaced(BulkReplaced{Key: b.key(), Number: b.number, Timestamp: was, Own: w.own.own(global, was)})
 		}
 	case !presumed:
 		w.untold.Add(1)
-	}
-	for i, next := range all[1:] { // each superseded write counts as replaced by the next one
-		if !all[i].mutation.Delete {
-			w.events.Replaced(BulkReplaced{Key: b.key(), Number: next.number, Timestamp: at, Own: true})
-		}
 	}
 }
 

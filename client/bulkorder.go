@@ -7,17 +7,10 @@ import (
 )
 
 // How a BulkWriter keeps the order of writes to one key. A retried write could be applied after a later one, so at
-// most one write to a key is in flight. Writes to the key that are given meanwhile become its followers:
+// most one write to a key is in flight. Writes to the key that are given meanwhile become its followers, and are sent one
+// after another, so that each is a change.
 //
-//	byKey["k"] -- b --+-- superseded: unconditional writes that were not sent, because b replaces them at once
-//	                  +-- followers:  writes given after b, in order; none is sent before b has ended
-//
-// When b has ended, the unconditional writes at the head of followers are combined: only the last of them is sent,
-// with the others as its superseded writes. All of them were given before it is sent, and no other client's write comes
-// between them, so the result is one of those that separate writes could have had. So millions of records under a few
-// keys take about one round trip for every BulkOptions.MaxInFlight records.
-//
-// Writes that are refused because their key exists are combined in a similar way: the refusal of b also counts for the
+// Writes that are refused because their key exists are combined: the refusal of b also counts for the
 // followers at the head that had the same condition when b was sent (sameCondition).
 
 // queueLocked queues an accepted write: to be submitted or, if another write to the same key has not ended, as its
@@ -37,17 +30,12 @@ func (w *BulkWriter) queueLocked(b *bulkWrite) {
 }
 
 // followLocked queues the next write to the key after b has ended: next if it is not nil, otherwise the first
-// followers.
+// follower.
 func (w *BulkWriter) followLocked(b, next *bulkWrite) {
 	rest := b.followers
 	b.followers = nil
 	if next == nil && len(rest) > 0 {
-		n := 1
-		for unconditional(rest[n-1]) && n < len(rest) && unconditional(rest[n]) {
-			n++
-		}
-		next = rest[n-1]
-		next.superseded, rest = rest[:n-1:n-1], rest[n:]
+		next, rest = rest[0], rest[1:]
 	}
 	key := b.mutation.Key
 	if next == nil {

@@ -66,13 +66,13 @@ func TestBulkWriterKeepsTheOrderOfAKey(t *testing.T) {
 	})
 }
 
-// TestBulkWriterSendsTheLastOfManyAlone: a million records under one key must not take a million round trips.
-func TestBulkWriterSendsTheLastOfManyAlone(t *testing.T) {
+// TestBulkWriterSendsEveryWriteOfAKey: a write that is counted as written must be a change for watches.
+func TestBulkWriterSendsEveryWriteOfAKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		ks := f.open().Keyspace("default")
-		w := ks.BulkWriter(ctx, BulkOptions{MaxInFlight: 1000})
-		for i := range 10_000 {
+		w := ks.BulkWriter(ctx, BulkOptions{MaxInFlight: 10})
+		for i := range 100 {
 			require.NoError(t, w.Put([]byte("k"), fmt.Append(nil, i)))
 		}
 		require.NoError(t, w.Delete([]byte("k")))
@@ -81,14 +81,14 @@ func TestBulkWriterSendsTheLastOfManyAlone(t *testing.T) {
 		it, err := ks.Get(ctx, []byte("k"))
 		require.NoError(t, err)
 		require.Equal(t, "last", string(it.Value))
-		require.EqualValues(t, 10_002, w.Written())
+		require.EqualValues(t, 102, w.Written())
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		require.Less(t, f.applied[string(keys.Layout{ID: 1}.Encode([]byte("k")))], 1000)
+		require.Equal(t, 102, f.applied[string(keys.Layout{ID: 1}.Encode([]byte("k")))])
 	})
 }
 
-// TestBulkWriterEndsAfterAFailureUnderACommonKey: writes that a later one had replaced before they were sent end with it.
+// TestBulkWriterEndsAfterAFailureUnderACommonKey: the writes that wait for a failed one end too.
 // Otherwise Close waits for them for ever, and an import onto a full disk stands still instead of naming it.
 func TestBulkWriterEndsAfterAFailureUnderACommonKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -11,9 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/readahead"
 	"github.com/locuskv/locus/client/internal/transport"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
 	"github.com/locuskv/locus/internal/protocol/message"
@@ -35,7 +38,9 @@ type DB struct {
 	parked      atomic.Int64 // questions about tasks that may be parked at the moment
 	// polling counts the other requests for tasks.
 	polling   atomic.Int64
+	upgraded  atomic.Bool // see holdsWriters
 	freshness freshness
+	pings     singleflight.Group // by the address of the node; see awaitSilence
 
 	ahead      readahead.Pool // of scans and lists of tasks
 	hints      txHints
@@ -95,9 +100,11 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 	}
 	db.conns = transport.NewConns(transport.ConnOptions{
 		Entries: o.Addrs, Credentials: o.credentials(), Dial: o.dialer(ctx), Token: o.Token, Spawn: db.spawn,
+		InNode: o.local != nil,
 	})
 	db.driver = transport.NewDriver(transport.DriverOptions{
-		Core: core, Conns: db.conns, Local: o.local, FetchRoutes: db.fetchRoutes, OnRetry: traceRetry,
+		Core: core, Conns: db.conns, Machine: machine.From(ctx), Local: o.local,
+		FetchRoutes: db.fetchRoutes, OnRetry: traceRetry,
 	})
 
 	ctx, cancel := context.WithTimeout(ctx, budget(ctx, o.Timeout))

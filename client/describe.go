@@ -174,7 +174,7 @@ func (s *sampler) place(ctx context.Context, after []byte, records int) (place, 
 	if after != nil {
 		p.span = p.span.After(after)
 	}
-	for item, err := range s.ks.Scan(ctx, p.span, KeysOnly(), Limit(records+1)) {
+	for item, err := range s.ks.Scan(ctx, p.span, KeysOnly(), Limit(records+1), FreshSnapshot()) {
 		if err != nil {
 			return p, err
 		}
@@ -244,7 +244,7 @@ func (s *sampler) starts(ctx context.Context, ranges []RangeInfo, first []byte) 
 		}
 	}
 	last := first
-	for item, err := range s.ks.Scan(ctx, s.span, KeysOnly(), Reverse(), Limit(1)) {
+	for item, err := range s.ks.Scan(ctx, s.span, KeysOnly(), Reverse(), Limit(1), FreshSnapshot()) {
 		if err != nil {
 			return nil, err
 		}

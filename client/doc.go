@@ -91,8 +91,8 @@
 //
 //   - A write, a transaction or a call takes effect at most once, although the client repeats requests that fail.
 //     Prefer a longer deadline to a retry loop of your own, or use [WithIdempotencyKey].
-//   - A get is linearizable unless an option says otherwise. A scan, a query or a GetMany reads all ranges at one
-//     timestamp, and may see only the later of two unrelated writes during the call; see [Linearizable].
+//   - Get, GetMany and a scan that ends within its first page are [Linearizable] unless an option says otherwise. A
+//     view, a query and a longer scan read a [FreshSnapshot].
 //   - Operations of one [DB] see everything that it has read or written before, on all keys. Reads with [Eventual]
 //     are the exception. [DB.Token] and [WithToken] extend this to another DB.
 //   - The number of operations in flight is limited. An operation above the limit fails with *[OverloadedError], but

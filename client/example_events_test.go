@@ -337,6 +337,18 @@ func ExampleExpiries() {
 	// delete ada, expired: true, was "{\"role\":\"admin\"}"
 }
 
+// An audit of what users delete is not interested in records that expire.
+func ExampleNoExpiries() {
+	_, drafts := newKeyspace("drafts", client.KeyspaceOptions{})
+	must(drafts.Put(ctx, []byte("kept"), []byte("1")))
+	w := must(drafts.Watch(ctx, drafts.All(), client.NoExpiries()))
+	defer w.Close()
+	must(drafts.Delete(ctx, []byte("kept")))
+	c := firstChange(w)
+	fmt.Printf("%s %s, expired: %v\n", c.Kind, c.Key, c.Expired())
+	// Output: delete kept, expired: false
+}
+
 // A program with many slow watches bounds the memory of each.
 func ExampleReadAhead() {
 	_, ks := newKeyspace("read-ahead", client.KeyspaceOptions{})

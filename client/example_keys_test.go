@@ -19,6 +19,7 @@ func ExampleKeyspace_Get() {
 
 	for name, o := range map[string]client.ReadOption{
 		"the newest":               client.Linearizable(), // the default
+		"of a snapshot":            client.FreshSnapshot(),
 		"of any replica":           client.Eventual(),
 		"as it was after Put(old)": client.AtTimestamp(first),
 	} {
@@ -29,6 +30,7 @@ func ExampleKeyspace_Get() {
 	fmt.Println(errors.Is(err, client.ErrNotFound))
 	// Unordered output:
 	// the newest: new
+	// of a snapshot: new
 	// of any replica: new
 	// as it was after Put(old): old
 	// true

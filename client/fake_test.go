@@ -346,12 +346,35 @@ func (f *fake) read(rng *fakeRange, r *locuspb.Request) *locuspb.Response {
 		resp.Result = &locuspb.Response_Get{Get: &locuspb.GetResponse{
 			Found: ok, Value: v.value, Timestamp: uint64(v.ts), Expires: uint64(v.expires),
 		}}
+		if x.Get.NoValue && r.Consistency == nil { // a validation needs the timestamp of the range's last entry
+			resp.Timestamp = 1
+			for _, c := range f.changes(rng.desc.Span, 0, ts) {
+				resp.Timestamp = max(resp.Timestamp, c.Timestamp)
+			}
+		}
+	case *locuspb.Request_Changes:
+		c := x.Changes
+		resp.Result = &locuspb.Response_Changes{Changes: &locuspb.ChangesResponse{
+			Span: c.Span, To: c.UpTo, Changes: f.changes(api.SpanFromProto(c.Span), hlc.Timestamp(c.From), hlc.Timestamp(c.UpTo)),
+		}}
 	case *locuspb.Request_Scan:
 		resp.Result = &locuspb.Response_Scan{Scan: f.scan(rng, x.Scan, ts)}
 	case *locuspb.Request_ClockAt:
 		resp.Result = &locuspb.Response_ClockAt{ClockAt: &locuspb.ClockResponse{Clock: uint64(ts)}}
 	}
 	return resp
+}
+
+// changes returns the keys and timestamps of the writes of a span above from and up to upTo, in any order.
+func (f *fake) changes(span keys.Span, from, upTo hlc.Timestamp) (all []*locuspb.Change) {
+	for key, rec := range f.data {
+		for _, v := range rec.versions {
+			if from < v.ts && v.ts <= upTo && span.Contains([]byte(key)) {
+				all = append(all, &locuspb.Change{Key: []byte(key), Timestamp: uint64(v.ts)})
+			}
+		}
+	}
+	return all
 }
 
 func (f *fake) scan(rng *fakeRange, x *locuspb.ScanRequest, ts hlc.Timestamp) *locuspb.ScanResponse {

@@ -140,9 +140,7 @@ func (o RequestIDOption) applyCall(c *callOptions) { c.id = &o.id }
 type Result[Out any] struct {
 	Value Out
 	// Timestamp is that of the call and of its writes, or the one that a range function or a view read at. 0 for a
-	// call that touches no key.
-	//
-	// It is not a version token for IfTimestamp: a later write of the same key can have the same timestamp.
+	// call that touches no key. It is a version token for the keys that the call has written: see IfTimestamp.
 	Timestamp Timestamp
 	Fuel      uint64  // instructions that the function used
 	Version   uint32  // the version of the function that ran

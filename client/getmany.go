@@ -21,17 +21,17 @@ const (
 	fewKeys = 128
 )
 
-// GetMany reads several keys as of one timestamp. It sees every write that was acknowledged before it began; of
-// concurrent writes it sees those below the timestamp, for all keys alike. AtTimestamp sets the timestamp. With
-// MaxStaleness and Eventual each key is read separately, as of its own time. Other options are ignored.
-// Like DB.View, it may see only the later of two unrelated writes during the call.
+// GetMany reads several keys at one moment between the call and its return, so it is linearizable. FreshSnapshot and
+// AtTimestamp read a snapshot instead. With MaxStaleness and Eventual each key is read separately, as of its own time.
+// Other options are ignored.
 //
 // The result has one item per key, in the order of the keys; a key may occur twice. If a key does not exist or has
 // expired, its item has a nil Value. The value of a record that exists is never nil. If any key can't be read,
 // GetMany returns only an error.
 //
-// GetMany takes one round of requests, whatever the number of ranges, and a second one if a key was written just then, a
-// range was idle, or there are more than 128 keys. Requests to the same node are sent together, up to 512 in a message.
+// Within one range, GetMany takes one round of requests, and a second one if a key was written just then, the range
+// was idle, or there are more than 128 keys. Several ranges take another round, and may delay writers; see Linearizable.
+// Requests to the same node are sent together, up to 512 in a message.
 // More than 1,024 keys are requested 1,024 at a time. All items are in memory at once, so use several calls if values are
 // large. If ctx has no deadline, each round may take Options.Timeout.
 func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOption) ([]Item, error) {
@@ -40,7 +40,8 @@ func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOpt
 			return nil, err
 		}
 	}
-	g := getter{ks: k, keys: wanted, consistency: readOptionsOf(opts).consistency}
+	o := readOptionsOf(opts)
+	g := getter{ks: k, keys: wanted, o: o}
 	ctx, trace := k.db.startTrace(ctx, "get_many", k, "")
 	err := k.withLayout(ctx, func(l *keys.Layout) error { return g.run(ctx, l) })
 	trace.end(err)
@@ -52,31 +53,24 @@ func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOpt
 
 // getter is the state of one GetMany.
 type getter struct {
-	ks          *Keyspace
-	keys        [][]byte
-	consistency *locuspb.Consistency // nil: a fresh timestamp
-	items       []Item
+	ks    *Keyspace
+	keys  [][]byte
+	o     readOptions
+	items []Item
 }
 
-func (g *getter) run(ctx context.Context, l *keys.Layout) error {
-	db := g.ks.db
-	global := lists.Map(g.keys, l.Encode)
-	var (
-		answers []*locuspb.Response
-		err     error
-	)
-	switch {
-	case g.consistency != nil || len(global) <= 1: // a single key needs no common timestamp
-		answers, err = db.answersTo(ctx, gets(ctx, global, g.consistency))
-	case len(global) > fewKeys:
-		var at Timestamp
-		if at, err = db.freshForReads(ctx, slices.SortedFunc(slices.Values(global), bytes.Compare), nil); err == nil {
-			answers, err = db.answersTo(ctx, gets(ctx, global, snapshotAt(at)))
-		}
-	default:
-		if answers, err = db.getLatest(ctx, global); err == nil && !validTogether(answers) {
-			_, err = db.align(ctx, global, answers, 0)
-		}
+func (g *getter) run(ctx context.Context, l *keys.Layout) (err error) {
+	db, global := g.ks.db, lists.Map(g.keys, l.Encode)
+	needsValidation := func() bool { return g.o.validates() && !db.inOneRange(global) }
+
+	var answers []*locuspb.Response
+	validates := needsValidation()
+	if !validates {
+		answers, err = g.read(ctx, global)
+		validates = err == nil && needsValidation() // the range may have split
+	}
+	if validates {
+		answers, err = g.readValidated(ctx, l, global)
 	}
 	if err != nil {
 		return g.failed(err)
@@ -95,6 +89,37 @@ func (g *getter) run(ctx context.Context, l *keys.Layout) error {
 	return nil
 }
 
+// readValidated reads global keys of several ranges linearizably (rule C24).
+func (g *getter) readValidated(ctx context.Context, l *keys.Layout, global [][]byte) (answers []*locuspb.Response, _ error) {
+	at, err := g.ks.validateKeys(ctx, l, global, g.o.newest, func() (_ []*locuspb.Response, err error) {
+		answers, err = g.read(ctx, global)
+		return answers, err
+	})
+	if err != nil || at == 0 {
+		return answers, err
+	}
+	return g.ks.db.answersTo(ctx, gets(ctx, global, snapshotAt(at), withValues))
+}
+
+// read reads global keys at the getter's consistency, which by default is a fresh snapshot.
+func (g *getter) read(ctx context.Context, global [][]byte) (answers []*locuspb.Response, err error) {
+	db := g.ks.db
+	switch {
+	case g.o.consistency != nil || len(global) <= 1: // a single key needs no common timestamp
+		answers, err = db.answersTo(ctx, gets(ctx, global, g.o.consistency, withValues))
+	case len(global) > fewKeys:
+		var at Timestamp
+		if at, err = db.freshForReads(ctx, slices.SortedFunc(slices.Values(global), bytes.Compare), nil); err == nil {
+			answers, err = db.answersTo(ctx, gets(ctx, global, snapshotAt(at), withValues))
+		}
+	default:
+		if answers, err = db.getLatest(ctx, global, withValues); err == nil && !validTogether(answers) {
+			_, err = db.align(ctx, global, answers, 0, withValues)
+		}
+	}
+	return answers, err
+}
+
 // freshForReads returns a fresh timestamp of sorted global keys and of spans, all of which are about to be read.
 func (db *DB) freshForReads(ctx context.Context, global [][]byte, spans []keys.Span) (at Timestamp, err error) {
 	var ops []clientcore.Op
@@ -109,8 +134,8 @@ func (db *DB) freshForReads(ctx context.Context, global [][]byte, spans []keys.S
 }
 
 // getLatest reads global keys linearizably. Each answer says at which timestamps it is valid.
-func (db *DB) getLatest(ctx context.Context, global [][]byte) ([]*locuspb.Response, error) {
-	ops := gets(ctx, global, nil)
+func (db *DB) getLatest(ctx context.Context, global [][]byte, p payload) ([]*locuspb.Response, error) {
+	ops := gets(ctx, global, nil, p)
 	for i := range ops {
 		ops[i].Request.GetGet().Validity = true
 	}
@@ -141,7 +166,9 @@ func validTogether(answers []*locuspb.Response) bool {
 
 // align replaces answers of getLatest so that all are those of one snapshot, and returns its timestamp, which is recent
 // and not below least.
-func (db *DB) align(ctx context.Context, global [][]byte, answers []*locuspb.Response, least hlc.Timestamp) (Timestamp, error) {
+func (db *DB) align(
+	ctx context.Context, global [][]byte, answers []*locuspb.Response, least hlc.Timestamp, p payload,
+) (Timestamp, error) {
 	const recent = time.Second
 	at := max(least, db.driver.Clock().Add(-recent))
 	for _, resp := range answers {
@@ -153,7 +180,8 @@ func (db *DB) align(ctx context.Context, global [][]byte, answers []*locuspb.Res
 			places = append(places, i)
 		}
 	}
-	again, err := db.answersTo(ctx, gets(ctx, convert(places, func(i int) []byte { return global[i] }), snapshotAt(Timestamp(at))))
+	outdated := convert(places, func(i int) []byte { return global[i] })
+	again, err := db.answersTo(ctx, gets(ctx, outdated, snapshotAt(Timestamp(at)), p))
 	for i, resp := range again {
 		answers[places[i]] = resp
 	}
@@ -167,12 +195,21 @@ func (db *DB) answersTo(ctx context.Context, ops []clientcore.Op) ([]*locuspb.Re
 	return answers, err
 }
 
+// payload says whether a get needs its value, or only the record's timestamp and expiry.
+type payload bool
+
+const (
+	withValues    payload = true
+	withoutValues payload = false
+)
+
 // gets returns the operations that read some global keys.
-func gets(ctx context.Context, global [][]byte, c *locuspb.Consistency) []clientcore.Op {
+func gets(ctx context.Context, global [][]byte, c *locuspb.Consistency, p payload) []clientcore.Op {
 	ops := make([]clientcore.Op, len(global))
 	messages, token := make([]getMessage, len(global)), tokenOf(ctx)
 	for i, key := range global {
 		ops[i] = clientcore.Op{Token: token, Request: messages[i].of(key, c)}
+		messages[i].get.NoValue = p == withoutValues
 	}
 	return ops
 }

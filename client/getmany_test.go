@@ -66,8 +66,8 @@ func TestGetMany(t *testing.T) {
 		f.mu.Lock()
 		frames, requests = f.frames-frames, f.requests-requests
 		f.mu.Unlock()
-		require.LessOrEqual(t, requests, len(asked)+7, "each key once, and each range for its clock")
-		require.LessOrEqual(t, frames, 2*3*transport.PointStreams, "two rounds to three nodes, each of them one frame a stream")
+		require.LessOrEqual(t, requests, 2*len(asked)+7, "each key twice (rule C24), and each range for its clock")
+		require.LessOrEqual(t, frames, 3*3*transport.PointStreams, "three rounds to three nodes, each of them one frame a stream")
 
 		f.mu.Lock()
 		requests = f.requests

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -32,8 +33,9 @@ type Trigger struct {
 	Where string
 	// Previous sets udf.Change.Previous.
 	Previous bool
-	// Expiries also runs the function when an expired record is removed (see udf.Change.Expired). It needs cluster version 10.
-	Expiries bool
+	// A new trigger also runs the function when an expired record is removed (see udf.Change.Expired), unless NoExpiries is set.
+	// A trigger that exists without expiries keeps running so. With Expiries, it counts as another definition instead.
+	Expiries, NoExpiries bool
 	// Existing runs the function first for each existing record.
 	Existing bool
 	// Recursive runs the function for its own writes, too. A chain of more than 16 calls ends in a dead task.
@@ -55,9 +57,14 @@ func (db *DB) CreateTrigger(ctx context.Context, name string, t Trigger) (*Job, 
 	}
 	w := &locuspb.JobWork{Function: t.Run, Version: t.Version, Codec: uint32(locuspb.Codec_JSON)}
 	api.SetJobOptions(w, &locuspb.JobOptions{Where: t.Where, Trigger: &locuspb.Trigger{
-		Previous: t.Previous, Existing: t.Existing, Recursive: t.Recursive, Optimistic: t.Optimistic, Expiries: t.Expiries,
+		Previous: t.Previous, Existing: t.Existing, Recursive: t.Recursive, Optimistic: t.Optimistic, Expiries: !t.NoExpiries,
 	}})
-	return createJob(ctx, t.On.ks, name, w, 0, t.On.in)
+	job, err := createJob(ctx, t.On.ks, name, w, 0, t.On.in)
+	if !t.Expiries && !t.NoExpiries && errors.As(err, new(*JobExistsError)) {
+		t.NoExpiries = true
+		return db.CreateTrigger(ctx, name, t)
+	}
+	return job, err
 }
 
 // Schedule calls a function on a key at the times of a cron expression, once for each time. After an outage or a pause it runs

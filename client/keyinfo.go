@@ -5,8 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
@@ -25,8 +23,8 @@ func (k *Keyspace) OneGroup(ctx context.Context, list [][]byte) (bool, error) {
 	return !slices.ContainsFunc(list[1:], func(key []byte) bool { return !group.Contains(l.Encode(key)) }), nil
 }
 
-// FreshKeys is Fresh for a list of keys. With AtTimestamp, separate reads of these keys see what one GetMany would, and the
-// values need not be in memory together.
+// FreshKeys returns a timestamp at which some keys have the state of one moment during the call. With AtTimestamp,
+// separate reads of these keys are therefore as linearizable as one GetMany, and the values need not be in memory together.
 func (k *Keyspace) FreshKeys(ctx context.Context, list [][]byte) (at Timestamp, err error) {
 	if len(list) == 0 {
 		return 0, &InvalidArgumentError{Reason: "the list of keys is empty"}
@@ -37,8 +35,16 @@ func (k *Keyspace) FreshKeys(ctx context.Context, list [][]byte) (at Timestamp, 
 		}
 	}
 	err = k.withLayout(ctx, func(l *keys.Layout) error {
-		at, err = k.freshKeys(ctx, convert(list, l.Encode))
-		return err
+		db, global := k.db, convert(list, l.Encode)
+		if db.inOneRange(global) {
+			at, err = k.freshKeys(ctx, global)
+			if err != nil || db.inOneRange(global) { // the range may have split
+				return err
+			}
+		}
+		at, err = k.validateKeys(ctx, l, global, linearizableIfShort, nil)
+		k.invalidateLayout(err)
+		return public(err, k)
 	})
 	return at, err
 }
@@ -69,15 +75,10 @@ func (k *Keyspace) WrittenSince(ctx context.Context, key []byte, since Timestamp
 		if err != nil {
 			return err
 		}
-		for from := since; from < now && !written; { // a page ends early at the lock of a transaction (rule T13)
-			page := &locuspb.ChangesRequest{Span: api.SpanToProto(keys.KeySpan(global)), From: uint64(from), UpTo: uint64(now), MaxBytes: 1}
-			resp, err := k.db.run(ctx, k, &locuspb.Request{Op: &locuspb.Request_Changes{Changes: page}}, nil)
-			if err != nil {
-				return err
-			}
-			from, written = Timestamp(resp.GetChanges().GetTo()), len(resp.GetChanges().GetChanges()) > 0
-		}
-		return nil
+		changed, err := k.db.writtenIn(ctx, []period{{keys.KeySpan(global), since, now}})
+		written = changed != nil
+		k.invalidateLayout(err)
+		return public(err, k)
 	})
 	return written, err
 }

@@ -60,7 +60,8 @@ func (f *lockFinder) update(ctx context.Context) error {
 func (f *lockFinder) follow(ctx context.Context, to Timestamp, add func(key, value []byte)) (err error) {
 	if f.changes == nil {
 		where := Where(fmt.Sprintf("key startsWith %q", lockqueue.KeyPrefix))
-		if f.changes, err = f.ks.Watch(context.WithoutCancel(ctx), f.ks.All(), From(f.at), where, Resolved(minResolved)); err != nil {
+		f.changes, err = f.ks.Watch(context.WithoutCancel(ctx), f.ks.All(), From(f.at), where, Resolved(minResolved), NoExpiries())
+		if err != nil {
 			return err
 		}
 	}

@@ -9,12 +9,13 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// ReadOption is an option of Get, GetMany, Scan and DB.Snapshot. Linearizable, MaxStaleness, Eventual and AtTimestamp
-// choose the consistency; the last one given applies.
+// ReadOption is an option of Get, GetMany, Scan and DB.Snapshot. Linearizable, FreshSnapshot, MaxStaleness, Eventual and
+// AtTimestamp choose the consistency; the last one given applies.
 type ReadOption interface{ applyRead(*readOptions) }
 
 type readOptions struct {
-	consistency *locuspb.Consistency // nil: linearizable
+	consistency *locuspb.Consistency // nil: the newest data, as chosen by newest
+	newest      newest
 	limit       uint64
 	reverse     bool
 	keysOnly    bool
@@ -23,16 +24,44 @@ type readOptions struct {
 	hold        HoldOption // used by DB.Snapshot only
 }
 
+// newest says how the newest data of several ranges is read.
+type newest uint8
+
+const (
+	linearizableIfShort newest = iota
+	linearizableOrError
+	freshSnapshot
+)
+
+// validates reports whether a read of several ranges is validated (rule C24).
+func (o *readOptions) validates() bool { return o.consistency == nil && o.newest != freshSnapshot }
+
+// requiresLinearizable reports whether the option Linearizable applies.
+func (o *readOptions) requiresLinearizable() bool {
+	return o.consistency == nil && o.newest == linearizableOrError
+}
+
 type readOptionFunc func(*readOptions)
 
 func (f readOptionFunc) applyRead(o *readOptions) { f(o) }
 
-// Linearizable reads the newest data: the read sees every write that was acknowledged before it began. This is the
-// default.
+// Linearizable reads the data as it was at one moment between the call and its return. This is the default of Get and
+// GetMany, and of a Scan that stays in one range or ends within its first page (see PageBytes). By default, a longer scan
+// of several ranges reads a FreshSnapshot. With this option it fails with *InvalidArgumentError instead, before it
+// yields a record. So do DB.Snapshot and the scans of snapshots and views.
 //
-// A read of several ranges, by Scan, GetMany, a query or a range function, has only the guarantees of DB.View: of two
-// unrelated writes that different clients make during the call, it may see only the later one. DB.Transact rules that out.
-func Linearizable() ReadOption { return readOptionFunc(func(o *readOptions) { o.consistency = nil }) }
+// A read of several ranges takes another round trip, to check that its records have not changed. If they have, it reads
+// again and delays their writers meanwhile. If it runs out of time like that, the error is a *ConflictError.
+func Linearizable() ReadOption {
+	return readOptionFunc(func(o *readOptions) { o.consistency, o.newest = nil, linearizableOrError })
+}
+
+// FreshSnapshot reads all ranges at one timestamp, as DB.View does. The read sees every write that was acknowledged
+// before it began, and never delays a writer. It is not linearizable: of two unrelated writes that different clients make
+// during the call, it may see only the later one.
+func FreshSnapshot() ReadOption {
+	return readOptionFunc(func(o *readOptions) { o.consistency, o.newest = nil, freshSnapshot })
+}
 
 // MaxStaleness reads from any replica that has every write older than d, and everything that this DB has seen. A
 // negative d counts as 0.

@@ -36,10 +36,11 @@ const maxDriverRedirects = 3
 type service struct {
 	locuspb.LocusClient
 	authpb.AuthClient
+	addr string // only callOne sets it
 }
 
 func serviceOf(cc *grpc.ClientConn) service {
-	return service{locuspb.NewLocusClient(cc), authpb.NewAuthClient(cc)}
+	return service{LocusClient: locuspb.NewLocusClient(cc), AuthClient: authpb.NewAuthClient(cc)}
 }
 
 // rpc binds a request to a unary method, such as service.Status, so that call can send it to any node.
@@ -142,7 +143,9 @@ func callOne[R any](
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	r, err := f(ctx, serviceOf(cc))
+	node := serviceOf(cc)
+	node.addr = addr
+	r, err := f(ctx, node)
 	if err == nil {
 		return r, nil
 	}

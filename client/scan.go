@@ -27,10 +27,11 @@ const (
 )
 
 // Scan yields the records of a span in key order, all of them as of one timestamp. In a hash-partitioned keyspace a
-// scan of the whole keyspace returns one bucket after another. By default the timestamp is a fresh one, so the scan
-// sees every write that was acknowledged before it began, on all ranges. With MaxStaleness and Eventual each range is
-// read separately, as of its own time. Further options are AtTimestamp, Limit, Reverse, KeysOnly and PageBytes.
-// Like DB.View, a scan of several ranges may see only the later of two unrelated writes during the call.
+// scan of the whole keyspace returns one bucket after another.
+//
+// By default, a scan is linearizable if it stays in one range, or if the span or the Limit ends within the first page
+// of 1 MiB. A longer scan reads a FreshSnapshot; see Linearizable. With MaxStaleness and Eventual each range is read
+// separately, as of its own time. Further options are AtTimestamp, Limit, Reverse, KeysOnly and PageBytes.
 //
 // The caller owns the items. If an error occurs, it is the last thing that is yielded. The scan ends before the next
 // item when ctx ends. If ctx has no deadline, each page may take Options.Timeout, or twice that if it was
@@ -52,6 +53,7 @@ func (k *Keyspace) Scan(ctx context.Context, span Span, opts ...ReadOption) iter
 		defer func() { trace.end(err) }()
 		err = k.withLayout(ctx, func(l *keys.Layout) error {
 			s := scanner{ks: k, o: readOptionsOf(opts), layout: l}
+			s.validates = s.o.validates()
 			err := s.run(ctx, span, yield)
 			if s.items > 0 {
 				failed = k.explainGone(ctx, l, err) // items were yielded, so the scan can't start over
@@ -77,6 +79,10 @@ type scanner struct {
 	rest   *keys.Span              // the part of the span behind them; nil if the scan needs no more
 	items  uint64                  // that were yielded
 	fresh  bool                    // it has taken a fresh timestamp, because it needs several ranges
+	// ahead reads what follows the pages in read. It may be nil.
+	ahead *readahead.Window[*locuspb.ScanResponse]
+	// validates makes a short scan of several ranges linearizable. A transaction validates its scans itself.
+	validates bool
 }
 
 type (
@@ -97,23 +103,19 @@ func (s *scanner) runIn(ctx context.Context, whole keys.Span, yield func(Item, e
 	if whole.Empty() {
 		return nil
 	}
-	if err := s.begin(ctx, whole); err != nil {
+	defer s.close()
+	open := s.open
+	if s.validates {
+		open = s.openValidated
+	}
+	if err := open(ctx, whole); err != nil {
 		return s.failed(err)
 	}
 	if at := s.o.consistency.GetTimestamp(); at != 0 && s.o.onTimestamp != nil {
 		s.o.onTimestamp(Timestamp(at))
 	}
-	var w *readahead.Window[*locuspb.ScanResponse]
-	if s.rest != nil {
-		width := readahead.Wide
-		if s.o.limit > 0 {
-			width = readahead.Narrow
-		}
-		w = s.window(ctx, *s.rest, width)
-		if s.o.consistency.GetLevel() == locuspb.ConsistencyLevel_SNAPSHOT {
-			defer s.ks.db.holdLater(ctx, Timestamp(s.o.consistency.Timestamp)).end()
-		}
-		defer w.Close()
+	if s.more() && s.o.consistency.GetLevel() == locuspb.ConsistencyLevel_SNAPSHOT {
+		defer s.ks.db.holdLater(ctx, Timestamp(s.o.consistency.Timestamp)).end()
 	}
 	for i, page := range s.read {
 		s.read[i] = nil
@@ -121,8 +123,8 @@ func (s *scanner) runIn(ctx context.Context, whole keys.Span, yield func(Item, e
 			return err
 		}
 	}
-	for w != nil && w.More() {
-		page, err := w.Next(ctx)
+	for s.more() {
+		page, err := s.ahead.Next(ctx)
 		if err != nil {
 			return s.failed(err)
 		}
@@ -133,15 +135,53 @@ func (s *scanner) runIn(ctx context.Context, whole keys.Span, yield func(Item, e
 	return nil
 }
 
-// window begins to read a span that follows the pages in s.read.
-func (s *scanner) window(ctx context.Context, span keys.Span, width int) *readahead.Window[*locuspb.ScanResponse] {
+// open chooses the scan's timestamp, and begins to read.
+func (s *scanner) open(ctx context.Context, whole keys.Span) error {
+	if err := s.begin(ctx, whole); err != nil || s.rest == nil {
+		return err
+	}
+	width := readahead.Wide
+	if s.o.limit > 0 {
+		width = readahead.Narrow
+	}
+	s.readAhead(ctx, *s.rest, width)
+	return nil
+}
+
+// more reports whether pages follow those that were read.
+func (s *scanner) more() bool { return s.ahead != nil && s.ahead.More() }
+
+func (s *scanner) close() {
+	if s.ahead != nil {
+		s.ahead.Close()
+		s.ahead = nil
+	}
+}
+
+// fill adds to s.read until that exceeds the size of a page or the scan ends. It returns the size and number of the
+// records that it has added.
+func (s *scanner) fill(ctx context.Context) (size int, records uint64, _ error) {
+	for s.more() && size <= s.o.page() {
+		page, err := s.ahead.Next(ctx)
+		if err != nil {
+			return 0, 0, err
+		}
+		s.read = append(s.read, page)
+		size += sizeOfPage(page)
+		records += page.GetRecords()
+	}
+	return size, records, nil
+}
+
+// readAhead begins to read a span that follows the pages in s.read.
+func (s *scanner) readAhead(ctx context.Context, span keys.Span, width int) {
 	limit := s.o.limit
 	if limit > 0 {
 		for _, page := range s.read {
 			limit -= page.GetRecords()
 		}
 	}
-	return readahead.Open(ctx, span, readahead.Options[*locuspb.ScanResponse]{
+	s.ahead = readahead.Open(ctx, span, readahead.Options[*locuspb.ScanResponse]{
 		Reverse: s.o.reverse, Limit: limit, PageBytes: s.o.page(), Width: width,
 		Pool: &s.ks.db.ahead, Range: s.ks.db.driver.FirstRange, Fetch: fetcher{s.ks.db, s.o}.fetch,
 	})
@@ -256,20 +296,14 @@ func (s *scanner) readNearest(ctx context.Context, tiles []keys.Span) (enough bo
 		}
 		s.read = nil
 		s.rest = nil
-		size = 0
 		err := s.takeFresh(ctx, near, n)
 		if err != nil {
 			return false, err
 		}
-		w, records := s.window(ctx, near, n), uint64(0)
-		for err == nil && w.More() && size <= s.o.page() {
-			var page *locuspb.ScanResponse
-			page, err = w.Next(ctx)
-			s.read = append(s.read, page)
-			records = records + page.GetRecords()
-			size = size + sizeOfPage(page)
-		}
-		w.Close()
+		s.readAhead(ctx, near, n)
+		var records uint64
+		size, records, err = s.fill(ctx)
+		s.close()
 		if err != nil || records >= s.o.limit {
 			return err == nil, err
 		}

@@ -29,7 +29,8 @@ type Snapshot struct {
 
 // Snapshot returns a snapshot at a fresh timestamp, which sees every write that was acknowledged before, or at that
 // of the option AtTimestamp. The option Hold keeps it readable for longer; then call Close when it is not needed any
-// more. Other options have no effect, except that MaxStaleness and Eventual are an *InvalidArgumentError.
+// more. Other options have no effect, except that Linearizable, MaxStaleness and Eventual are an
+// *InvalidArgumentError.
 //
 // With both AtTimestamp and Hold a program can continue the work of one that has died: the old hold keeps the timestamp
 // readable until it expires.
@@ -39,6 +40,9 @@ type Snapshot struct {
 // that this DB has read or written, but perhaps not the latest writes of others.
 func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, error) {
 	o := readOptionsOf(opts)
+	if o.requiresLinearizable() {
+		return nil, errSnapshotNotLinearizable
+	}
 	s := &Snapshot{db: db}
 	var err error
 	switch o.consistency.GetLevel() {
@@ -60,6 +64,10 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 		return nil, public(err, nil)
 	}
 	return s, nil
+}
+
+var errSnapshotNotLinearizable = &InvalidArgumentError{
+	Reason: "a snapshot or view is not linearizable: remove the option Linearizable, or read in a transaction",
 }
 
 // Timestamp returns the timestamp of the snapshot.
@@ -121,6 +129,9 @@ func (k *SnapshotKeyspace) Get(ctx context.Context, key []byte) (Item, error) {
 
 // Scan is Keyspace.Scan at the snapshot's timestamp.
 func (k *SnapshotKeyspace) Scan(ctx context.Context, span Span, opts ...ReadOption) iter.Seq2[Item, error] {
+	if o := readOptionsOf(opts); o.requiresLinearizable() {
+		return func(yield func(Item, error) bool) { yield(Item{}, errSnapshotNotLinearizable) }
+	}
 	return k.ks.Scan(ctx, span, append(opts[:len(opts):len(opts)], AtTimestamp(k.at))...)
 }
 

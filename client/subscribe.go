@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
@@ -153,8 +154,7 @@ func (s *subscription) run(ctx context.Context) error {
 	}
 }
 
-// receive finds a node that sends a first state, and receives from it until the stream fails. The keepalive pings of
-// gRPC detect a node that has become silent.
+// receive finds a node that sends a first state, and receives from it until the stream fails or the node is silent.
 func (s *subscription) receive(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -164,7 +164,9 @@ func (s *subscription) receive(ctx context.Context) error {
 	// Only the first attempt that times out is abandoned. The view itself may be slow, so later attempts may take all
 	// the time that is left.
 	patient := false
+	var node service
 	open := func(attempt context.Context, c service) (locuspb.Locus_SubscribeClient, error) {
+		node = c
 		if patient {
 			attempt = opening
 		}
@@ -187,10 +189,46 @@ func (s *subscription) receive(ctx context.Context) error {
 		return err
 	}
 
+	var pinger sync.WaitGroup
+	pinger.Go(func() {
+		s.db.awaitSilence(ctx, node)
+		cancel()
+	})
+	defer pinger.Wait()
+	defer cancel()
+
 	for err == nil {
 		err = s.next(stream)
 	}
+	if ctx.Err() != nil { // run notices whether the subscription itself has ended
+		return &UnavailableError{Reason: "the node is silent"}
+	}
 	return api.FromStatus(err)
+}
+
+// awaitSilence returns when ctx ends, or when a node leaves a ping unanswered. A frozen node closes no connection, and
+// the keepalive of gRPC takes 15 s to notice it. All subscriptions on a node share its pings.
+func (db *DB) awaitSilence(ctx context.Context, node service) {
+	patience := cmp.Or(db.o.Retry.Attempt, attemptTimeout)
+	ping := func() (any, error) {
+		round, cancel := context.WithTimeout(db.life.ctx, patience)
+		defer cancel()
+		_ = retry.Sleep(round, patience/3)
+		_, _ = node.WhoAmI(round, &authpb.WhoAmIRequest{}) // even a refusal is an answer
+		return nil, round.Err()
+	}
+
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case answer := <-db.pings.DoChan(node.addr, ping):
+			if answer.Err != nil {
+				db.nodes.markSilent(node.addr)
+				return
+			}
+		}
+	}
 }
 
 // next receives a state, and replaces the one that the reader has not taken.

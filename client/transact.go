@@ -35,7 +35,7 @@ const (
 // Transact runs f as a transaction over any keys of any keyspaces. Its writes commit atomically and exactly once. It
 // returns the commit timestamp, a timestamp at which all reads were valid if f only read, or 0 if f did neither.
 //
-// Transactions are strictly serializable, together with all other writes, calls and linearizable gets: each takes effect at one
+// Transactions are strictly serializable, together with all other writes, calls and linearizable reads: each takes effect at one
 // moment between the call and the return. Snapshots, watches and range functions show all of a transaction or nothing.
 //
 // Nothing is locked while f runs. If data that f read changes before the commit, f is retried, so it must have no side
@@ -392,13 +392,13 @@ func (tx *Tx) send() (*locuspb.Response, error) {
 // If the callback made more than one read and then failed or wrote nothing, the client validates its reads at a fresh
 // timestamp, and runs it again if they have changed. This includes failures from invalid arguments, missing keyspaces
 // and limits. The third attempt that exceeds a limit ends the transaction, so that an oversized transaction on hot keys
-// does not keep retrying.
+// does not keep retrying. In several ranges, missing keys and spans are also validated by their history, as in rule C24.
 //
 // Without it: the callback reads one account before a transfer and the other after it, and reports that money is
 // missing.
 //
 // Tests: TestTransactIgnoresReadsThatWereNeverTrueTogether, TestTransactChecksAScanOfSeveralRanges,
-// TestTransactRepeatsAMistakeOfATornRun in internal/suites/goclient.
+// TestTransactRepeatsAMistakeOfATornRun, TestC24ARecordThatComesAndGoes in internal/suites/goclient.
 func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	if changed, err = tx.confirm(); changed != nil || err != nil { // afterwards all reads are of committed records
 		return 0, changed, err
@@ -408,6 +408,9 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 		return tx.readAt, nil, nil
 	}
 	got := lists.Map(slices.Sorted(maps.Keys(tx.got)), func(key string) []byte { return []byte(key) })
+	if err := tx.readAssumed(got); err != nil {
+		return 0, nil, tx.public(err)
+	}
 	now, at, err := tx.readAgain(got)
 	if err != nil {
 		return 0, nil, tx.public(err)
@@ -425,6 +428,9 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 			return 0, changed, err
 		}
 	}
+	if changed, err = tx.cameAndWent(got, now, at); changed != nil || err != nil {
+		return 0, changed, tx.public(err)
+	}
 	return at, nil, nil
 }
 
@@ -440,17 +446,17 @@ func (tx *Tx) readAgain(global [][]byte) (answers []*locuspb.Response, at Timest
 	}
 	if len(spans) == 0 && len(global) <= fewKeys {
 		seen := max(db.driver.Token(), tokenOf(ctx))
-		if answers, err = db.getLatest(ctx, global); err != nil {
+		if answers, err = db.getLatest(ctx, global, withoutValues); err != nil {
 			return nil, 0, err
 		}
 		tx.reserved.release()
-		at, err = db.align(ctx, global, answers, seen)
+		at, err = db.align(ctx, global, answers, seen, withoutValues)
 		return answers, at, err
 	}
 	if at, err = db.freshForReads(ctx, global, spans); err != nil {
 		return nil, 0, err
 	}
 	tx.reserved.release() // writes above the timestamp do not affect the check
-	answers, err = db.answersTo(ctx, gets(ctx, global, snapshotAt(at)))
+	answers, err = db.answersTo(ctx, gets(ctx, global, snapshotAt(at), withoutValues))
 	return answers, at, err
 }

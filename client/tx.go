@@ -41,7 +41,9 @@ type Tx struct {
 	// timestamp, which may show a write without an earlier one of another client.
 	mustCheck bool
 	// prefetched has spans with at most one record. They count as read only once they are scanned.
-	prefetched map[spanID][]Item
+	prefetched map[spanID]prefetch
+	// missingAt says at which timestamp a key of got had no record. It lacks those that were only assumed to have none.
+	missingAt map[string]Timestamp
 
 	// proposed has the digests of the records in got that are not known to be committed (rule T31).
 	proposed map[string][]byte
@@ -219,6 +221,7 @@ func (tx *Tx) fetch(global [][]byte, p purpose) error {
 		if !read { // otherwise the function has seen the first value, which is the one to validate
 			item = itemRead(resp.GetGet())
 			tx.got[string(key)], tx.readAt = item, Timestamp(resp.Timestamp)
+			tx.noteMissing(key, resp)
 			tx.noteProposed(key, resp.GetGet())
 			tx.noteTurn(claims[i], resp.GetGet())
 		}

@@ -16,6 +16,12 @@ const scansAtOnce = 256
 // spanID is a span of global keys as the key of a map.
 type spanID struct{ start, end string }
 
+// prefetch is what a span had at a timestamp.
+type prefetch struct {
+	items []Item
+	at    Timestamp
+}
+
 // AssumeAbsent records the keys as read and absent, without reading them.
 //
 // Rule T50: An assumed or prefetched read is validated like any other.
@@ -57,7 +63,7 @@ func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
 
 	// Only a span with at most one record is kept, so a limit of two records is enough to decide.
 	spans := make([]spanID, len(prefixes))
-	found := make([][]Item, len(prefixes))
+	found := make([]prefetch, len(prefixes))
 	scans, ctx := errgroup.WithContext(tx.ctx)
 	scans.SetLimit(scansAtOnce)
 	for i, prefix := range prefixes {
@@ -72,10 +78,11 @@ func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
 			}
 			from := scanner{ks: k.Keyspace, layout: k.layout, o: readOptions{limit: 2}}
 			err = from.runIn(ctx, whole, func(item Item, _ error) bool {
-				found[i] = append(found[i], item)
+				found[i].items = append(found[i].items, item)
 				return true
 			})
-			if err == nil && len(found[i]) <= 1 {
+			found[i].at = Timestamp(from.o.consistency.GetTimestamp())
+			if err == nil && len(found[i].items) <= 1 {
 				spans[i] = spanID{string(whole.Start), string(whole.End)}
 			}
 			return err
@@ -83,7 +90,7 @@ func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
 	}
 	_ = scans.Wait()
 
-	tx.prefetched = make(map[spanID][]Item, len(spans))
+	tx.prefetched = make(map[spanID]prefetch, len(spans))
 	tx.mustCheck = true
 	for i, span := range spans {
 		tx.prefetched[span] = found[i] // a span that was left out has the zero spanID, which no scan looks up

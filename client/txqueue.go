@@ -32,6 +32,8 @@ type claim struct {
 	key            []byte
 	always, shared bool
 	proposed       locuspb.Reserve_Proposed
+	end            []byte // extends the reservation to a span
+	brief          bool   // it is for a validated read, which needs no value
 }
 
 // claimOf chooses the reservation for a plain read at a call site.
@@ -197,10 +199,12 @@ func (tx *Tx) hold(key []byte) {
 // ask sends one get for each claim.
 func (tx *Tx) ask(claims []claim, wait time.Duration) (answers []*locuspb.Response, err error) {
 	global, held := convert(claims, func(c claim) []byte { return c.key }), tx.reserved.sample()
-	ops := gets(tx.ctx, global, nil)
+	ops := gets(tx.ctx, global, nil, withValues)
 	for i, c := range claims {
+		ops[i].Request.GetGet().NoValue = c.brief
 		ops[i].Request.GetGet().Reserve = &locuspb.Reserve{
 			Txn: tx.reserved.txn, Always: c.always, Shared: c.shared, WaitMs: wait.Milliseconds(), Held: held,
+			End: c.end, Brief: c.brief,
 			// A run that has read one proposed write must not miss the other writes of that commit.
 			Proposed: c.proposed, IfWritten: len(tx.proposed) > 0,
 		}

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -104,20 +105,31 @@ func (r *reservations) sendAll(action locuspb.ReservationRequest_Action) {
 // send sends one request to each range that has some of the sorted global keys.
 func (r *reservations) send(action locuspb.ReservationRequest_Action, sorted [][]byte) {
 	var ops []clientcore.Op
-	for len(sorted) > 0 {
-		span, known := r.driver.RangeOf(sorted[0])
-		n := 1
-		for known && n < len(sorted) && span.Contains(sorted[n]) {
-			n++
-		}
+	for some := range keysByRange(r.driver, sorted) {
 		ops = append(ops, clientcore.Op{Deadline: 4 * renewEvery, Request: &locuspb.Request{
 			Op: &locuspb.Request_Reservation{
-				Reservation: &locuspb.ReservationRequest{Txn: r.txn, Action: action, Keys: sorted[:n]},
+				Reservation: &locuspb.ReservationRequest{Txn: r.txn, Action: action, Keys: some},
 			},
 		}})
-		sorted = sorted[n:]
 	}
 	if len(ops) > 0 {
 		r.driver.SubmitAll(ops)
+	}
+}
+
+// keysByRange cuts sorted global keys at the boundaries of the cached routes. A key without a route is yielded alone.
+func keysByRange(driver *transport.Driver, sorted [][]byte) iter.Seq[[][]byte] {
+	return func(yield func([][]byte) bool) {
+		for len(sorted) > 0 {
+			span, known := driver.RangeOf(sorted[0])
+			n := 1
+			for known && n < len(sorted) && span.Contains(sorted[n]) {
+				n++
+			}
+			if !yield(sorted[:n]) {
+				return
+			}
+			sorted = sorted[n:]
+		}
 	}
 }

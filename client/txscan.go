@@ -44,6 +44,7 @@ type txScan struct {
 	// span is the part that the loop has passed, and records are those that the cluster had there, in the order of the scan.
 	span    keys.Span
 	records []*locuspb.Read
+	at      Timestamp // of the records
 	// own has the transaction's writes that the loop has yet to pass, and left is how many more items the limit allows.
 	own   []*locuspb.Mutation
 	left  uint64
@@ -98,7 +99,8 @@ func (s *txScan) run(ctx context.Context, tx *Tx) (failed error) {
 	}
 	// With iter.Pull the function may return before the scan does, so each record notes the read.
 	noteRead := func() {
-		tx.readAt, tx.mustCheck = Timestamp(from.o.consistency.GetTimestamp()), tx.mustCheck || from.fresh
+		s.at = Timestamp(from.o.consistency.GetTimestamp())
+		tx.readAt, tx.mustCheck = s.at, tx.mustCheck || from.fresh
 	}
 	more := true
 	next := func(item Item, _ error) bool {
@@ -123,12 +125,15 @@ func (s *txScan) run(ctx context.Context, tx *Tx) (failed error) {
 	}
 	var err error
 	id := spanID{string(s.whole.Start), string(s.whole.End)}
-	items, prefetched := tx.prefetched[id]
+	found, prefetched := tx.prefetched[id]
 	delete(tx.prefetched, id)
 	if !prefetched {
 		err = from.runIn(ctx, s.whole, next)
-	} else if len(items) > 0 {
-		next(items[0], nil)
+	} else {
+		from.o.consistency = snapshotAt(found.at)
+		if len(found.items) > 0 {
+			next(found.items[0], nil)
+		}
 	}
 	noteRead()
 	if err != nil {
@@ -168,10 +173,7 @@ func (s *txScan) passOwn() (more bool) {
 
 // pass moves past a global key, and yields its item unless that has no value.
 func (s *txScan) pass(key []byte, item Item) (more bool) {
-	s.span = (keys.Span{Start: s.whole.Start, End: keys.Next(key)})
-	if s.o.reverse {
-		s.span = keys.Span{Start: key, End: s.whole.End}
-	}
+	s.span = spanUpTo(s.whole, key, s.o.reverse)
 	if item.Value == nil {
 		return true
 	}

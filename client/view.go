@@ -101,7 +101,7 @@ func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
 	var wg sync.WaitGroup
 	for ks, at := range places {
 		wg.Go(func() {
-			g := getter{ks: ks, keys: convert(at, func(i int) []byte { return wanted[i].key }), consistency: snapshotAt(tx.at)}
+			g := getter{ks: ks, keys: convert(at, func(i int) []byte { return wanted[i].key }), o: readOptions{consistency: snapshotAt(tx.at)}}
 			err := ks.withLayout(tx.ctx, func(l *keys.Layout) error {
 				for _, gap := range *tx.unavailable {
 					if slices.ContainsFunc(g.keys, func(key []byte) bool { return gap.Contains(l.Encode(key)) }) {
@@ -138,7 +138,11 @@ func (tx *ReadTx) Scan(span Span, opts ...ReadOption) iter.Seq2[Item, error] {
 }
 
 func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) bool) error {
-	if readOptionsOf(opts).consistency != nil || span.at != 0 {
+	o := readOptionsOf(opts)
+	if o.requiresLinearizable() {
+		return errSnapshotNotLinearizable
+	}
+	if o.consistency != nil || span.at != 0 {
 		return &InvalidArgumentError{Reason: "a view has its own snapshot: its scans take no timestamp or staleness"}
 	}
 	if err := tx.db.checkKeyspace("span", span.ks); err != nil {
@@ -158,7 +162,7 @@ func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) boo
 	}
 	items := span.ks.Scan(tx.ctx, span, append(slices.Clip(opts), AtTimestamp(tx.at))...)
 	if tx.observer != nil {
-		items = tx.observer.scanned(tx.ctx, span, readOptionsOf(opts), items)
+		items = tx.observer.scanned(tx.ctx, span, o, items)
 	}
 	for item, err := range items {
 		if err != nil || !yield(item, nil) {

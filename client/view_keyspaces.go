@@ -123,11 +123,7 @@ func (o *readObserver) scanned(
 			}
 
 			// The scan has stopped early, so it covers the span only as far as this item.
-			if options.reverse {
-				covered.Start = last
-			} else {
-				covered.End = keys.Next(last)
-			}
+			covered = spanUpTo(covered, last, options.reverse)
 			break
 		}
 		o.read(covered, hlc.Timestamp(expires))

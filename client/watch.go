@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/clientcore"
 	"github.com/locuskv/locus/internal/protocol/frontier"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
@@ -58,7 +59,7 @@ type Change struct {
 	Expires Timestamp
 }
 
-// Expired reports whether the change is the removal of an expired record. Only the option Expiries delivers those.
+// Expired reports whether the change is the removal of an expired record. See Expiries.
 func (c Change) Expired() bool { return c.Kind == Delete && c.Expires != 0 }
 
 // Watcher delivers the changes of a span. Keyspace.Watch makes it. One goroutine at a time may loop over Changes; the other
@@ -69,6 +70,8 @@ type Watcher struct {
 	// types are the declared types by which the condition compares fields. They never change, not even with Resume, or a
 	// record that was delivered could stop matching without a change (rule W8).
 	types map[string]string
+	// expiries: the watch delivers the removals of expired records.
+	expiries bool
 	// ctx is that of Watch, and also ends with Close.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -101,6 +104,8 @@ type Watcher struct {
 		err    error
 		// notHeld is why the last hold of the option Hold was not made.
 		notHeld error
+		// upgraded: the cluster has version.SafeDefaults, so a position may say that the watch delivers expiries.
+		upgraded bool
 	}
 }
 
@@ -134,8 +139,8 @@ var errWatcherClosed = errors.New("the watcher was closed")
 // earlier beginning. The watch ends with ctx or with Close.
 //
 // Each change is delivered once, whatever is split, moved or restarted meanwhile. The changes of a key come in the order of
-// their timestamps; keys of different ranges have no order. Writes of one key that a range has committed together have one
-// timestamp, and are one change, with the last value.
+// their timestamps; keys of different ranges have no order. Only the writes of one call or transaction to a key are one
+// change, with the last value.
 //
 // Watch itself waits for Options.Timeout at most. A watch that has begun waits for ranges that are unavailable as long as it
 // takes. It may be slower than the writers, at no cost to them, until it is a whole retention window behind (see Hold). It
@@ -174,7 +179,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	ctx, cancel := context.WithTimeout(w.ctx, min(db.o.Timeout, unlimited))
 	defer cancel()
 	fo := clientcore.FeedOptions{
-		ID: rand.Uint64() | 1<<63, Previous: o.previous, Expiries: o.expiries, Bytes: o.readAhead, PositionBytes: o.positionBytes,
+		ID: rand.Uint64() | 1<<63, Previous: o.previous, Bytes: o.readAhead, PositionBytes: o.positionBytes,
 		Causes: w.layout.Group.Elements == 1, // its tables may get partitions
 	}
 	whole, err := span.in(w.layout)
@@ -194,7 +199,10 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	if err != nil {
 		return err
 	}
-	fo.Types = w.types
+	if o.expiries != nil {
+		w.expiries = *o.expiries
+	}
+	fo.Types, fo.Expiries = w.types, w.expiries
 	tiles := db.driver.Do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, db.o.Timeout)})
 	if tiles.Err != nil {
 		return tiles.Err
@@ -236,9 +244,14 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 // firstPosition returns where a watch begins. Timestamp 0 stands for the newest entry of all ranges.
 func (w *Watcher) firstPosition(ctx context.Context, span keys.Span, o *watchOptions) (f frontier.Frontier, err error) {
 	var at Timestamp
+	w.expiries = true
 	switch {
 	case len(o.position) > 0:
-		f, w.types, err = o.position.of(w.ks.db.conns.ClusterID(), span)
+		f, origin, err := o.position.of(w.ks.db.conns.ClusterID(), span)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.types, w.expiries = origin.Types, origin.Expiries
+		w.mu.upgraded = origin.Expiries
 		return f, err
 	case o.from != nil:
 		at = *o.from
@@ -267,7 +280,9 @@ func (w *Watcher) exchange(left time.Duration) {
 func (w *Watcher) take(a feedAnswer) error {
 	feed, err := w.mu.feed, a.done.Err
 	if err == nil {
-		for _, c := range a.done.Response.GetChanges().GetChanges() {
+		page := a.done.Response.GetChanges()
+		w.mu.upgraded = w.mu.upgraded || version.Number(page.GetClusterVersion()) >= version.SafeDefaults
+		for _, c := range page.GetChanges() {
 			if string(c.GetJob()) == appfmt.MoveCause { // rule T61
 				const reason = "a table has got partitions, so its records have new keys; begin again with the existing records"
 				at := hlc.Timestamp(c.Timestamp)
@@ -454,7 +469,7 @@ func (w *Watcher) Position() Position {
 	defer w.mu.Unlock()
 	f := w.mu.feed.Position()
 	w.mu.taken = f.Oldest()
-	return f.EncodeIn(frontier.Origin{Cluster: w.ks.db.conns.ClusterID(), Types: w.types})
+	return f.EncodeIn(frontier.Origin{Cluster: w.ks.db.conns.ClusterID(), Types: w.types, Expiries: w.expiries && w.mu.upgraded})
 }
 
 // needed returns the timestamp from which the caller may want to go on: that of the last position that it has taken, or of the

@@ -34,7 +34,9 @@ func feedFake(t *testing.T, next func(*locuspb.ChangesRequest) *locuspb.Response
 }
 
 func emptyPage(op *locuspb.ChangesRequest, to uint64) *locuspb.Response {
-	return &locuspb.Response{Result: &locuspb.Response_Changes{Changes: &locuspb.ChangesResponse{Span: op.Span, To: to}}}
+	return &locuspb.Response{Result: &locuspb.Response_Changes{Changes: &locuspb.ChangesResponse{
+		Span: op.Span, To: to, Expiries: op.Expiries,
+	}}}
 }
 
 func (db *DB) liveOps() int {

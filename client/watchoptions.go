@@ -9,15 +9,15 @@ import (
 	"github.com/locuskv/locus/internal/protocol/frontier"
 )
 
-// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved, ReadAhead,
-// PositionBytes, Hold or OnWarning.
+// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, NoExpiries, Resolved,
+// ReadAhead, PositionBytes, Hold or OnWarning.
 type WatchOption interface{ applyWatch(*watchOptions) }
 
 type watchOptions struct {
 	position           Position
 	from               *Timestamp
 	existing, previous bool
-	expiries           bool
+	expiries           *bool // nil: the default
 	where              []string
 	resolved           *time.Duration
 	hold               HoldOption
@@ -49,12 +49,19 @@ func Existing() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.e
 // Previous sets Change.Previous.
 func Previous() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.previous = true }) }
 
-// Expiries also delivers a Delete when an expired record is removed, which is usually about a second after it has expired.
-// Change.Expired tells it from other deletes. Where is applied to the expired value, and Previous delivers that value.
+// Expiries delivers a Delete when an expired record is removed, which is usually about a second after it has expired.
+// A new watch does that by default. One that resumes needs this option if its position is from a watch without expiries,
+// or from before cluster version 22.
+//
+// Change.Expired tells an expiry from other deletes. Where is applied to the expired value, and Previous delivers that value.
 // For such a watch, an expired record exists until it is removed. Existing delivers the record. If a write replaces the
 // record first, there is no Delete, and the record is the write's previous value.
-// All nodes must support cluster version 10.
-func Expiries() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.expiries = true }) }
+func Expiries() WatchOption { return watchOptionFunc(func(o *watchOptions) { o.expiries = new(true) }) }
+
+// NoExpiries leaves out the removals of expired records. A copy that such a watch maintains keeps those records.
+func NoExpiries() WatchOption {
+	return watchOptionFunc(func(o *watchOptions) { o.expiries = new(false) })
+}
 
 // ReadAhead sets about how many bytes of changes a watch fetches before the loop over Changes needs them. 0 and below
 // stand for the default, 16 MiB. Whatever the limit is, it fetches up to 16 KiB or one write from each range.
@@ -130,20 +137,20 @@ func (p Position) SkipTo(t Timestamp) Position {
 }
 
 // of decodes the position of a watch of a span in a cluster.
-func (p Position) of(cluster string, span keys.Span) (_ frontier.Frontier, types map[string]string, _ error) {
+func (p Position) of(cluster string, span keys.Span) (_ frontier.Frontier, none frontier.Origin, _ error) {
 	f, origin, err := frontier.DecodeIn(append(Position(nil), p...))
 	if err != nil {
-		return nil, nil, &InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
+		return nil, none, &InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
 	}
 	if origin.Cluster != "" && origin.Cluster != cluster {
-		return nil, nil, &InvalidArgumentError{Reason: "the position belongs to another cluster; a cluster restored from a backup has its own change history"}
+		return nil, none, &InvalidArgumentError{Reason: "the position belongs to another cluster; a cluster restored from a backup has its own change history"}
 	}
 	was, _ := keys.KeyspaceOf(f.Span().Start)
 	if is, _ := keys.KeyspaceOf(span.Start); was != is {
-		return nil, nil, &InvalidArgumentError{Reason: "the position belongs to another keyspace, or to one with this name that has since been dropped or replaced"}
+		return nil, none, &InvalidArgumentError{Reason: "the position belongs to another keyspace, or to one with this name that has since been dropped or replaced"}
 	}
 	if !f.Span().Equal(span) {
-		return nil, nil, &InvalidArgumentError{Reason: "the position belongs to a watch on different keys"}
+		return nil, none, &InvalidArgumentError{Reason: "the position belongs to a watch on different keys"}
 	}
-	return f, origin.Types, nil
+	return f, origin, nil
 }

@@ -127,7 +127,7 @@ func (m *Mutex) call(ctx context.Context, r lockqueue.Request) (client.Result[lo
 }
 
 func (m *Mutex) watch(ctx context.Context, key []byte, opts ...client.WatchOption) (*client.Watcher, error) {
-	return m.ks.Watch(ctx, m.ks.Span(key, append(key[:len(key):len(key)], 0)), opts...)
+	return m.ks.Watch(ctx, m.ks.Span(key, append(key[:len(key):len(key)], 0)), append(opts, client.NoExpiries())...)
 }
 
 // transient reports whether a request may succeed if it is repeated.

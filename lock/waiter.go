@@ -73,7 +73,7 @@ func (w *waiter) renew(ctx context.Context) (Token, time.Duration, error) {
 }
 
 // untilMultiple returns the time from a timestamp to the next multiple of an interval. Waiters renew at these common
-// moments, because calls that share a log entry store only one version of the queue.
+// moments, because the calls of a lock in one log entry store only one version of the queue.
 func untilMultiple(now client.Timestamp, interval time.Duration) time.Duration {
 	return interval - time.Duration(now.Time().UnixNano())%interval
 }

@@ -126,7 +126,7 @@ func (w *watch) lostItsPlace() bool {
 }
 
 func (w *watch) run(ctx context.Context, ks *client.Keyspace, span client.Span) error {
-	watcher, err := ks.Watch(ctx, span)
+	watcher, err := ks.Watch(ctx, span, client.NoExpiries())
 	if err != nil {
 		return err
 	}

@@ -24,8 +24,8 @@ import (
 )
 
 // applier is the only writer of the store's engine. It takes the committed entries of all groups in the order in
-// which they arrive, gives each the next sequence, and commits them to the engine. A later step publishes their
-// effects: from then on readers see them.
+// which they arrive, gives each of their parts the next sequence, and commits them to the engine. A later step
+// publishes their effects: from then on readers see them.
 //
 // Rule I2: Replicas are identical.
 // All replicas of a range have the same state at the same applied index.
@@ -81,7 +81,8 @@ type outcome struct {
 	deletes      int
 	deletedBytes uint64 // exact for a sweep, otherwise estimated
 	applied      storefmt.AppliedState
-	seq          ids.Seq
+	seq          ids.Seq              // of the entry's last part
+	earlier      [][]engine.Op        // the writes of its other parts
 	desc         *topology.Descriptor // nil if the entry did not change it
 	locks        *locks.Table         // after the entry
 	child        *childRange          // nil if the entry is not a split
@@ -203,6 +204,10 @@ func (a *applier) step() {
 			a.s.fatal(err)
 			return
 		}
+		for _, part := range o.earlier {
+			a.seq++
+			batches = append(batches, engine.Batch{Seq: a.seq, Ops: part})
+		}
 		a.seq++
 		o.seq = a.seq
 		if o.desc != nil && len(items) > 1 {
@@ -304,6 +309,9 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 			if slices.ContainsFunc(be.Records, func(w entry.RecordWrite) bool { return keyrecord.Kind(w.Key[0]) == keyrecord.Outcome }) {
 				needs = version.Applications
 			}
+			if len(be.Cuts) > 0 {
+				needs = version.SafeDefaults
+			}
 			if err := a.raiseFormat(needs); err != nil {
 				return o, nil, err
 			}
@@ -311,7 +319,7 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 		o.entry = be
 		o.accepted = be.Term == st.Term && be.Base == st.Count && be.Bounds == r.apply.desc.Epoch.Bounds
 		if o.accepted {
-			if ops, err = a.effects(r, be, &st, &o); err != nil {
+			if ops, err = a.planParts(r, be, &st, &o); err != nil {
 				return o, nil, err
 			}
 			locked := r.apply.locks.Len() > 0
@@ -329,9 +337,36 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 	if !o.accepted {
 		o.conf = nil
 	}
-	ops = append(ops, engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixApplied), Value: st.Encode()})
+	ops = append(ops, appliedOp(r.id, &st))
 	r.apply.state, o.applied = st, st
 	return o, ops, nil
+}
+
+func appliedOp(id ids.RangeID, st *storefmt.AppliedState) engine.Op {
+	return engine.Op{Key: storefmt.LocalKey(id, storefmt.SuffixApplied), Value: st.Encode()}
+}
+
+// planParts returns the engine writes of an accepted entry's last part, and puts those of the others into the outcome.
+// The applied state of such a part maps its timestamp to its sequence (rule A5). It counts the entry as not yet applied,
+// and no replica ever starts from it, because checkpoints and Raft snapshots lie between entries.
+func (a *applier) planParts(r *Replica, be *entry.Batch, st *storefmt.AppliedState, o *outcome) (ops []engine.Op, err error) {
+	if !r.snapshot().isLeader {
+		r.seq.chargeEntry(be)
+	}
+
+	partial := storefmt.AppliedState{Index: st.Index - 1, Count: st.Count}
+	st.Count++
+	for later, part := range be.Parts() {
+		if later > 0 {
+			part.Closed = st.Closed
+		}
+		if ops, err = a.effects(r, &part, st, o); err != nil || later == 0 {
+			break
+		}
+		partial.TS = part.TS
+		o.earlier = append(o.earlier, append(ops, appliedOp(r.id, &partial)))
+	}
+	return ops, err
 }
 
 // raiseFormat makes older programs refuse the store, before it gets the first content that they can't read. Usually the
@@ -344,7 +379,7 @@ func (a *applier) raiseFormat(to version.Number) error {
 	return a.s.opts.RaiseFormat(to)
 }
 
-// effects returns the engine writes of an accepted entry, and updates the applied state and the outcome.
+// effects returns the engine writes of one part of an accepted entry, and updates the applied state and the outcome.
 //
 // Rule I14: The versions of a key have increasing timestamps.
 // This includes the writes of transactions, whose timestamps are lower than those of the entries that apply them.
@@ -372,7 +407,6 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 		assertWrites(r.apply.desc, be)
 	}
 	a.s.clock.Advance(be.TS)
-	st.Count = st.Count + 1
 	st.TS = be.TS
 	st.Closed = be.Closed
 	ops := make([]engine.Op, 0, len(be.Local)+len(be.Data)+len(be.Records)+4)
@@ -381,7 +415,7 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 		ops = append(ops, engine.Op{Key: storefmt.LocalKey(r.id, w.Suffix...), Value: w.Value, Delete: w.Value == nil})
 	}
 	before := *st
-	buf := make([]byte, 0, o.bytes+len(be.Data)*(1+engine.MaxHeaderLen)) // for all keys and values
+	buf := make([]byte, 0, min(o.bytes, be.SizeBound())+len(be.Data)*(1+engine.MaxHeaderLen)) // for all keys and values
 	for i := range be.Data {
 		w, start := &be.Data[i], len(buf)
 		buf = append(append(buf, storefmt.PrefixData), w.Key...)

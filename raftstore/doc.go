@@ -63,7 +63,7 @@
 // An evaluation reads one state (rule A4), and a descriptor change runs alone (rule A2). Because an entry may depend on
 // proposals that are lost, replicas accept it only on the state that it was evaluated on (rule A1, apply.go), and a
 // response waits for the writes that it has observed (rule A3). Rules A2 to A4 are in eval_sequencer.go. An entry has a
-// bounded size (rule A6, options.go) and one version of each key (rule A5, eval_postpone.go). Optimistic calls (rule
+// bounded size (rule A6, options.go) and a timestamp for each version (rule A5, eval_parts.go). Optimistic calls (rule
 // A7) and writes that report what they replace (rule A8) have files of their own. Sessions deduplicate retries: see
 // internal/session. For merges, see internal/merge.
 //
@@ -81,7 +81,8 @@
 //
 // A read uses a read point: the range at one apply sequence. A linearizable read (rule I6, read.go) first makes sure
 // that its replica still leads: by a ReadIndex round (read_index.go), or by the lease that such a round has granted,
-// during which the followers elect nobody else (rules I8 and D3, read_lease.go). It takes its read point only after
+// during which the followers elect nobody else (rules I8 and D3, read_lease.go). The caller's clock has to vouch for
+// the lease (rule D15). The read takes its read point only after
 // that wait, and not while a split is in flight (rules D1 and D2, read.go). An idle range lets its lease expire before
 // it quiesces (rule D8, raft_quiesce.go), and a stalled store gives its leases away (rule E11, store_flow.go).
 //

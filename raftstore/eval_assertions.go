@@ -14,12 +14,12 @@ import (
 // stops one node and leaves the log intact. In the applier it would stop every replica, again after each restart. So
 // the applier repeats those that concern an entry's keys and descriptors only if invariant.Enabled is set.
 
-// assertWrites checks the writes of an entry of the range d. It is costly.
+// assertWrites checks the writes of one part of an entry of the range d. It is costly.
 func assertWrites(d *topology.Descriptor, e *entry.Batch) {
 	data, local := make(map[string]bool, len(e.Data)), make(map[string]bool, len(e.Local))
 	for _, w := range e.Data {
 		invariant.Check(d.Span.Contains(w.Key), "range %s writes %q outside of %s (I3)", d.ID, w.Key, d.Span)
-		invariant.Check(!data[string(w.Key)], "range %s writes %q twice in one entry (A5)", d.ID, w.Key)
+		invariant.Check(!data[string(w.Key)], "range %s writes %q twice in one part (A5)", d.ID, w.Key)
 		invariant.Check(w.TS < e.TS, "range %s: the entry at %s has a write from %s (T8, I14)", d.ID, e.TS, w.TS)
 		invariant.Check(e.Sweep == nil || w.Delete, "range %s: a sweep puts %q (C10)", d.ID, w.Key)
 		data[string(w.Key)] = true

@@ -38,15 +38,17 @@ type batch struct {
 	entry   *entry.Batch
 	answers []answer
 	current *command // the one being evaluated
-	// at is the position of each key in entry.Data: of several writes to one key only the last remains (rule A5).
-	at map[string]int
-	// sealed says, by position in entry.Data, which writes must not be replaced (eval_postpone.go).
-	sealed []bool
+	// at is the position in entry.Data of each key that the entry's current part writes. called has the other keys that
+	// calls have taken in that part, and lockQueues the keys that locks have written as their queues (rule A5).
+	at                 map[string]int
+	called, lockQueues map[string]bool
+	// collided: a function had to run again for a taken key. separate: see Separator.
+	collided, separate bool
 	// queues: the current command waits behind the postponed commands of its keys. postponed: it has to wait.
 	queues, postponed bool
-	// causes has those of the writes that no client has made, by position in entry.Data.
+	// causes has those of the part's writes that no client has made, by position in entry.Data.
 	causes map[int]jobeval.Cause
-	// recordsAt is the position of each key record in entry.Records.
+	// recordsAt is the position of each key record of the part in entry.Records.
 	recordsAt map[string]int
 	// recordWrites counts the writes of key records.
 	recordWrites int
@@ -81,7 +83,7 @@ func (b *batch) command(c *command) {
 	if b.failed != nil {
 		return
 	}
-	b.current = c
+	b.current, b.separate = c, false
 	if c.writer != nil {
 		c.writer.Resume()
 	}
@@ -97,6 +99,7 @@ func (b *batch) command(c *command) {
 		c.fail(err)
 		return
 	}
+	b.avoidCollision(c)
 	sess := c.req.Session
 	if c.req.GetCall().GetDryRun() {
 		// A dry run uses its session and number only as the call's id. It neither looks for a result under the number
@@ -184,18 +187,16 @@ func (b *batch) command(c *command) {
 			b.recordResult(sess, session.Refused, refusalOf(c.req, resp.Error))
 		}
 	default:
+		b.post(b.sent, message.RoutingKey(c.req), c.cause().Depth)
+		b.assertUnlocked(writes)
+		b.addCaused(writes, c.cause())
+		if resp.GetCall() != nil {
+			b.takeCalled(c.req)
+		}
 		resp.Timestamp, resp.Place = uint64(b.entry.TS), uint32(len(b.answers))
 		// The result of a retry is recorded even if it wrote nothing. An earlier attempt may still arrive, and must not
 		// write anything after the client was told that there was nothing to write.
-		b.post(b.sent, message.RoutingKey(c.req), c.cause().Depth)
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded || isProcedure(c.req) {
-			b.assertUnlocked(writes)
-			b.addCaused(writes, c.cause())
-			if resp.GetWrite() != nil || isProcedure(c.req) && (c.home == nil || !c.home.shares) {
-				for i := range writes {
-					b.seal(writes[i].Key)
-				}
-			}
 			b.recordResult(sess, session.Applied, resultOf(resp))
 		}
 	}
@@ -296,21 +297,27 @@ func (b *batch) finish(commands int) {
 	}
 }
 
-// add puts writes into the entry and the overlay.
+// add puts the writes of one command into the entry and the overlay. Of several writes to a key, the last one remains.
 func (b *batch) add(writes []entry.DataWrite) {
 	if b.at == nil {
 		b.at = make(map[string]int)
+		b.called, b.lockQueues = make(map[string]bool), make(map[string]bool)
 	}
+	own := len(b.entry.Data)
 	for _, w := range writes {
 		key := string(w.Key)
-		if i, ok := b.at[key]; ok {
-			invariant.Check(!b.sealed[i], "a version whose timestamp was reported is replaced in its entry (A5)")
+		i, repeated := b.at[key]
+		invariant.Check(!repeated || i >= own || b.sharesQueue(w.Key), "a command replaces the version of another command (A5)")
+		if repeated && !(b.separate && b.cut()) {
 			b.entry.Data[i] = w
-			delete(b.causes, i)
 		} else {
 			b.countReplaced(w.Key)
+			b.q.chargeVersion(&w, b.entry.TS)
 			b.at[key] = len(b.entry.Data)
-			b.entry.Data, b.sealed = append(b.entry.Data, w), append(b.sealed, false)
+			b.entry.Data = append(b.entry.Data, w)
+		}
+		if bytes.Equal(w.Key, lockQueueOf(b.current.req)) {
+			b.lockQueues[key] = true
 		}
 		b.reader.overlay.Put(key, w, b.entry.Timestamp(&w), b.entry.Base)
 		b.bytes += w.Size()
@@ -439,9 +446,6 @@ func (b *batch) condition(c *locuspb.Condition) (record, error) {
 	if ok {
 		return rec, nil
 	}
-	if found {
-		b.seal(c.Key) // the error names the version
-	}
 	return rec, &api.ConditionError{Key: c.Key, Exists: found, Value: rec.Value, Timestamp: rec.TS, Expires: rec.Expires}
 }
 
@@ -505,7 +509,7 @@ func (b *batch) call(c *command, call *locuspb.CallRequest) (*locuspb.Response, 
 		result.Writes = dryWrites(planned)
 		return resp, nil, nil
 	}
-	b.sent = tx.sent
+	b.sent, b.separate = tx.sent, tx.separate
 	return resp, tx.writes, nil
 }
 

@@ -26,7 +26,7 @@ type buyers struct {
 // newBuyers returns buyers in a cluster that has bundles.
 func newBuyers(c *testCluster) *buyers {
 	for _, n := range c.nodes {
-		n.RaiseClusterVersion(version.Bundles)
+		n.RaiseClusterVersion(version.SafeDefaults)
 	}
 	c.settle()
 	return newEarlyBuyers(c)
@@ -191,7 +191,7 @@ func TestB10AnUpgrade(t *testing.T) {
 	w.add(testRange)
 	require.Equal(t, 3, w.records())
 
-	c.leaseholder(testRange).opts.Gate.Raise(version.Bundles)
+	c.leaseholder(testRange).opts.Gate.Raise(version.SafeDefaults)
 	w.add(testRange)
 	require.Equal(t, 3+1, w.records())
 	w.retry(t, testRange)

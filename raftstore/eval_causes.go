@@ -31,14 +31,14 @@ func (b *batch) addCaused(writes []entry.DataWrite, c jobeval.Cause) {
 // clients. An entry has so many only with limits above the default.
 const maxCausedKeys = 50_000
 
-// recordCauses adds the record of causes to the entry, if it needs one.
+// recordCauses adds the record of causes to the entry's current part, if it needs one.
 func (b *batch) recordCauses() {
 	if len(b.causes) == 0 {
 		return
 	}
 	record, listed := &locuspb.Causes{}, make(map[jobeval.Cause]*locuspb.Cause)
 	keys := 0
-	for i := range b.entry.Data {
+	for i := len(b.entry.Data) - len(b.at); i < len(b.entry.Data); i++ {
 		c, ok := b.causes[i]
 		if !ok || keys == maxCausedKeys {
 			continue
@@ -49,7 +49,7 @@ func (b *batch) recordCauses() {
 		}
 		listed[c].Keys, keys = append(listed[c].Keys, storefmt.CauseHash(b.entry.Data[i].Key)), keys+1
 	}
-	if len(listed) == 1 && len(b.causes) == len(b.entry.Data) {
+	if len(listed) == 1 && len(b.causes) == len(b.at) {
 		record.Causes[0].Keys = nil
 	}
 	b.entry.Local = append(b.entry.Local, entry.LocalWrite{Suffix: []byte{storefmt.SuffixCauses}, Value: storefmt.MustMarshal(record)})

@@ -58,7 +58,7 @@ func (b *batch) appendExtra(writes []entry.DataWrite, w *locuspb.WriteRequest, r
 		resp.ExtraReplaced = make([]uint64, len(w.Extra))
 	}
 	for i, m := range w.Extra {
-		if !b.desc.Span.Contains(m.Key) || b.mustPostpone(w, m.Key) || b.lockedForWrite(m.Key) {
+		if !b.desc.Span.Contains(m.Key) || b.taken(m.Key) || b.lockedForWrite(m.Key) {
 			continue
 		}
 		if tell || w.ExtraIfAbsent {

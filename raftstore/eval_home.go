@@ -15,11 +15,10 @@ import (
 // Procedure is the call of a procedure that the sequencer of its home range tries to run as one command.
 //
 // Rule T28: A run at home is a command like a function call.
-// It reads the overlay, and waits for locks, reservations and sealed keys as a call does (rules T5, T18 and A5). It seals
-// its keys as a commit does, unless it shares versions. Its result or error is always stored under the caller's session,
-// where the commits of the transaction loop look too (rule T24). If the session has an outcome, the procedure does not
-// run, and the response waits for the delivery of that outcome's writes (rule T9). A run that leaves the range stores
-// nothing.
+// It reads the overlay, and waits for locks, reservations and taken keys as a call does (rules T5, T18 and A5). Its
+// result or error is always stored under the caller's session, where the commits of the transaction loop look too (rule
+// T24). If the session has an outcome, the procedure does not run, and the response waits for the delivery of that
+// outcome's writes (rule T9). A run that leaves the range stores nothing.
 //
 // Without it: a call fails at home, and its delayed copy commits through the loop. Or a run reads a key whose
 // transaction has committed elsewhere, and overwrites the value that the lock is about to deliver.
@@ -57,7 +56,6 @@ type homeCall struct {
 	Procedure
 	// decided: a run of this command has ended with an outcome, so its response is not one from the session table.
 	decided bool
-	shares  bool // see Home.ShareVersions
 }
 
 // admitAtHome passes the call of a procedure to admission control. The sequencer checks its route.
@@ -73,7 +71,7 @@ func (r *Replica) admitAtHome(req *locuspb.Request, p Procedure, tl *timeline.Ti
 // submitAtHome queues the call of a procedure.
 func (r *Replica) submitAtHome(req *locuspb.Request, p Procedure, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	call := &homeCall{Procedure: p}
-	r.seq.submit(&command{req: req, home: call, bytes: size, arrived: r.store.arrival(), timeline: tl, done: func(resp *locuspb.Response) {
+	r.seq.submit(&command{req: req, witness: req.Witness, home: call, bytes: size, arrived: r.store.arrival(), timeline: tl, done: func(resp *locuspb.Response) {
 		if call.decided {
 			reply(resp)
 			return
@@ -94,7 +92,6 @@ func (b *batch) runAtHome(call *homeCall) (*locuspb.Response, []entry.DataWrite,
 	if stopped := h.stop(errClosedTx); stopped != errClosedTx {
 		err = stopped // whatever the procedure has made of it
 	}
-	call.shares = h.shares
 	call.decided = err != ErrLocked && err != ErrLeftHome
 	if err != nil {
 		return nil, nil, err
@@ -111,7 +108,6 @@ type Home struct {
 	writes  []entry.DataWrite
 	sent    []*locuspb.Message
 	bytes   int
-	shares  bool
 	stopped error
 }
 
@@ -130,10 +126,6 @@ func (h *Home) enter(within bool) error {
 	}
 	return h.stopped
 }
-
-// ShareVersions lets later commands in the same entry replace the run's writes, as they can those of a function call.
-// Calls on a busy key then share entries, and change feeds show their writes as one change.
-func (h *Home) ShareVersions() { h.shares = true }
 
 // Span returns the bounds of the range.
 func (h *Home) Span() keys.Span { return h.batch.desc.Span }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // procedureFunc is a Procedure that returns a string.
@@ -64,23 +66,22 @@ func TestT28EachRunIsAVersion(t *testing.T) {
 	require.Less(t, first.ts(), second.ts())
 }
 
-// Rule T28: runs that ask for it share an entry with each other, but not with a write whose timestamp is a version token (rule A5).
+// Rule T28: runs on one key share an entry, and each has a timestamp of its own (rule A5).
 func TestT28RunsShareEntries(t *testing.T) {
 	b := newBank(t)
-	b.node(1).exec.hold(true, QueueEval)
-	sharing := func(h *Home) (string, error) {
-		h.ShareVersions()
-		return appending("a")(h)
-	}
-	first, second := b.atHome(1, "h", sharing), b.atHome(2, "h", sharing)
-	token, third := b.at("a", put("a", "v")), b.atHome(3, "h", sharing)
-	b.node(1).exec.hold(false, QueueEval)
+	n := b.node(1)
+	n.opts.Gate.Raise(version.SafeDefaults)
+	before := n.Collect().ProposedEntries
+	n.exec.hold(true, QueueEval)
+	token := b.at("a", put("a", "v"))
+	first, second := b.atHome(1, "h", appending("a")), b.atHome(2, "h", appending("a"))
+	n.exec.hold(false, QueueEval)
 	b.settle()
-	b.returned(first, "10x")
-	b.returned(second, "10xx")
-	b.returned(third, "vx")
-	require.Equal(t, first.ts(), second.ts())
-	require.Less(t, token.ts(), third.ts())
+	b.returned(first, "vx")
+	b.returned(second, "vxx")
+	require.Less(t, token.ts(), first.ts())
+	require.Less(t, first.ts(), second.ts())
+	require.EqualValues(t, 1, n.Collect().ProposedEntries-before)
 }
 
 // TestOnlyLongRunsAtHomeAreSlow: slow runs wait in the fair queue, and get an entry each.
@@ -93,8 +94,7 @@ func TestOnlyLongRunsAtHomeAreSlow(t *testing.T) {
 		for number := range uint64(40) {
 			runs = append(runs, b.atHome(1+number, "h", func(h *Home) (string, error) {
 				b.elapse(took)
-				h.ShareVersions()
-				return "", h.Write(&locuspb.Mutation{Key: key("a"), Delete: true})
+				return "", h.Write(&locuspb.Mutation{Key: key(fmt.Sprint("a", number)), Delete: true})
 			}))
 		}
 		b.node(1).exec.hold(false, QueueEval)

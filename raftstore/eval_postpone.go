@@ -10,29 +10,16 @@ import (
 	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/keybudget"
 	"github.com/locuskv/locus/raftstore/internal/keyqueue"
 )
 
-// Rule A5: A timestamp identifies one version of a key.
-// The commands in an entry share its timestamp and are ordered by position. The entry stores only the last write to
-// each key. Once a response refers to that version, the key is sealed for the rest of the entry, and any command that
-// would write it is postponed to a later entry. A key is sealed when:
-//
-//   - a put, delete, batch or transaction writes it; or
-//   - a failed condition, or a write that reports what it replaced (rule A8), observes the version.
-//
-// Function calls do not seal keys, so any number of them can update a key in one entry. A procedure can choose the same
-// (Home.ShareVersions).
+// A command that may not write a key in the current entry is postponed to a later one (rule A5).
 //
 // Later writers of the key queue behind the postponed ones. The exceptions are job steps and slow calls, which have
 // their own entries, commits that hold locks in other ranges, and lock requests, which wait for one turn of the queue
 // only. Entries of postponed commands alternate with ordinary entries and have a separate limit in flight, 16 by
 // default, so commands on other keys do not wait for the backlog.
-//
-// Without it: two clients put the same key and receive the same timestamp. The client whose value was overwritten still
-// passes IfTimestamp, so a lock has two holders.
-//
-// Tests: TestA5…; the simulation and locus check, whose clients use returned timestamps in conditions.
 
 // postponedFactor times Options.MaxInflightEntries bounds the entries of postponed commands in flight, and with that
 // the puts of one key per round of replication. No further one is begun while they have Options.MaxEntryBytes in total.
@@ -64,23 +51,8 @@ func (p *postponedQueue) clear() (all []*command) {
 	return all
 }
 
-// seal makes the entry's write of a key final, and reports whether there is one.
-func (b *batch) seal(key []byte) bool {
-	i, ok := b.at[string(key)]
-	if ok {
-		b.sealed[i] = true
-	}
-	return ok
-}
-
 // awaited reports whether the current command has to queue behind postponed commands of a key.
 func (b *batch) awaited(key []byte) bool { return b.queues && b.q.postponed.Has(key) }
-
-// taken reports whether the current command can't write a key in this entry.
-func (b *batch) taken(key []byte) bool {
-	i, ok := b.at[string(key)]
-	return ok && b.sealed[i] || b.awaited(key)
-}
 
 // later stops the current command, and notes the keys for which it is to be postponed.
 func (b *batch) later(keys ...[]byte) error {
@@ -111,22 +83,29 @@ func (b *batch) mayMutate(w *locuspb.WriteRequest) error {
 		}
 	}
 	for _, m := range w.Mutations {
-		if b.mustPostpone(w, m.Key) {
+		if b.taken(m.Key) {
 			return b.later(claimOf(w).Writes...)
 		}
 	}
 	return nil
 }
 
-// mustPostpone reports whether a client's write can't change a key in this entry. One that reports the timestamp of what
-// it replaces (rule A8) names that version too, so it also waits if a function has written the key in this entry.
-func (b *batch) mustPostpone(w *locuspb.WriteRequest, key []byte) bool {
-	return b.taken(key) || w.TellReplaced && b.seal(key)
-}
-
-// postpone queues a command that was stopped by later. Such commands may take half of what the sequencer's queue may.
-// One that has already waited is not refused, and its time in the backlog does not count as waiting for locks.
+// postpone evaluates a command that was stopped by later in the entry's next part, or else queues it. Such commands may
+// take half of what the sequencer's queue may. One that has already waited is not refused, and its time in the backlog
+// does not count as waiting for locks.
+//
+// A command whose key is over its budget is always refused, because it would hold up those of other keys in the queue.
 func (b *batch) postpone(c *command) {
+	if slices.ContainsFunc(b.stopped.wants.Writes, b.overBudget) {
+		c.fail(keybudget.ErrExceeded)
+		return
+	}
+	if c.mayRunFunction() && !slices.ContainsFunc(b.stopped.wants.Writes, b.awaited) && b.nextPart() {
+		b.collided = true
+		b.command(c)
+		return
+	}
+
 	p, limits := &b.q.postponed, &b.q.r.store.opts
 	b.postponed = true
 	c.timeline.Enter(timeline.Queue)
@@ -169,7 +148,7 @@ func (q *sequencer) postponedDue() bool {
 	return !q.changeFirstLocked() && entries < postponedFactor*limits.MaxInflightEntries && size < limits.MaxEntryBytes
 }
 
-// runPostponed evaluates postponed commands until one meets a sealed key, and returns their number.
+// runPostponed evaluates postponed commands until one is postponed again, and returns their number.
 func (q *sequencer) runPostponed(b *batch) (n int) {
 	p, now := &q.postponed, q.timer.Elapsed()
 	for ; !p.Empty() && !b.full() && n < q.r.store.opts.MaxEntryCommands; n++ {

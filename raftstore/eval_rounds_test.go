@@ -44,6 +44,7 @@ type crowd struct {
 func newCrowd(t *testing.T) *crowd {
 	c := &crowd{}
 	c.testCluster = newTestCluster(t, 1, func(o *Options) {
+		withParts(o)
 		c.timer = &timedStepper{stepper: o.Executor.(*stepper), elapsed: o.Monotonic}
 		o.Executor = c.timer
 	})
@@ -370,7 +371,7 @@ func TestRefusedCommandsMakeNobodySlow(t *testing.T) {
 			req := late.with(1, call("20us", "c", "x"))
 			req.RangeId = uint64(testRange)
 			req.BoundsEpoch = c.n.replica(testRange).snapshot().desc.Epoch.Bounds
-			c.n.Do(req, 0, func(*locuspb.Response) { c.elapse(5 * time.Microsecond) })
+			c.n.Do(req, func(*locuspb.Response) { c.elapse(5 * time.Microsecond) })
 		}
 		quick.floor = i + 1
 		p := c.n.send(testRange, quick.with(i+1, call("20us", "c", "q")))

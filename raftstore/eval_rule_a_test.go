@@ -10,11 +10,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
-	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 // Rule A1: an entry is accepted only in its term, at its bounds and on its base. Entries that were evaluated on top of
@@ -337,38 +337,25 @@ func TestA4EvaluationKeepsItsState(t *testing.T) {
 	}
 }
 
-// Rule A5: commands of one entry share its timestamp and are ordered by their place. Of several writes to a key only
-// the last leaves a version.
+// Rule A5: the commands of an entry are ordered by their place. They share a timestamp and a sequence until a call needs
+// a key again.
 func TestA5OrderInsideAnEntry(t *testing.T) {
-	c := newTestCluster(t, 1)
+	c := newTestCluster(t, 1, withParts)
 	c.eval = addOne
 	n := c.node(1)
-	n.exec.hold(true, QueueEval)
-	var ps []*pending
-	for range 3 {
-		ps = append(ps, n.send(testRange, call("add", "n", "")))
-	}
-	ps = append(ps, n.send(testRange, put("n", "last")))
-	before := n.eng.MaxSeq()
-	n.exec.hold(false, QueueEval)
-	c.settle()
+	before, entries := n.eng.MaxSeq(), n.entries()
+	ps := c.sendTogether(call("add", "n", ""), call("add", "n", ""), call("add", "n", ""), put("other", "v"))
 	for i, p := range ps {
 		c.must(p.err())
-		if p.ts() != ps[0].ts() || p.resp.Place != uint32(i) {
+		if p.ts() != ps[0].ts()+hlc.Timestamp(min(i, 2)) || p.resp.Place != uint32(i) {
 			t.Fatalf("command %d has timestamp %s place %d, the first %s", i, p.ts(), p.resp.Place, ps[0].ts())
 		}
 		if i < 3 && number(p.resp.GetCall().Result) != uint64(i+1) {
 			t.Fatalf("command %d did not see those before it: %d", i, number(p.resp.GetCall().Result))
 		}
 	}
-	if after := n.eng.MaxSeq(); after != before+1 {
-		t.Fatalf("one entry took %d sequences", after-before)
-	}
-	if _, version, found, err := n.eng.Get(storefmt.DataKey(key("n")), before); found || err != nil {
-		t.Fatalf("n has a version at %d: %v", version, err)
-	}
-	if v := c.ok(testRange, get("n")).value(); v != "last" {
-		t.Fatalf("n=%q", v)
+	if after := n.eng.MaxSeq(); after != before+3 || n.entries() != entries+1 {
+		t.Fatalf("%d entries took %d sequences", n.entries()-entries, after-before)
 	}
 }
 

@@ -172,7 +172,7 @@ func TestB3LargeResultsAreNotKept(t *testing.T) {
 // are applied; if they never are, neither attempt is answered with a result. One record is written per session and
 // entry.
 func TestB4ResultsInTheOverlayCount(t *testing.T) {
-	c := newTestCluster(t, 3)
+	c := newTestCluster(t, 3, withParts)
 	ran := 0
 	c.eval = func(call *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
 		ran++

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/witness"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/cohort"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -23,12 +24,16 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/session"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/internal/sweep"
 )
 
 // command is one unit of work that waits in a sequencer.
 type command struct {
 	req *locuspb.Request // a write or a call; nil for the store's own commands
+	// witness is that of req if the command observes only this range. A command that has also observed others, after it
+	// was sent, has none: its outcome must hold at that later time (rule D15).
+	witness *locuspb.Witness
 	// closeTo asks for an entry that closes this timestamp (0: none).
 	closeTo hlc.Timestamp
 	// closeNow asks for an entry that closes its own timestamp.
@@ -150,6 +155,8 @@ type sequencer struct {
 	queue Queue // QueueEval
 	// stepping is step, as a value that is allocated once.
 	stepping func()
+	// appliedKey is the engine key of the range's applied state.
+	appliedKey []byte
 
 	mu struct {
 		sync.Mutex
@@ -177,7 +184,7 @@ type sequencer struct {
 	// crowdedUntil is the timestamp until which the session table stays about half full or fuller if no further command
 	// comes; 0 if it is emptier.
 	crowdedUntil atomic.Uint64
-	// validityAsked is the RequestOptions.Arrived of the last get that has asked for its validity.
+	// validityAsked is the time in the witness of the last get that has asked for its validity.
 	validityAsked atomic.Int64
 	surveyed      hlc.Timestamp // timestamp of the batch after which crowdedUntil was last computed
 
@@ -206,7 +213,7 @@ type sequencer struct {
 	// reserved has the range's reservations. reservedAlarm is when they are advanced next; 0: no alarm is set.
 	reserved      *reserve.Table
 	reservedAlarm time.Duration
-	// postponed has the commands that wait for an entry in which their keys are not sealed.
+	// postponed has the commands that wait for an entry in which their keys are not taken.
 	postponed postponedQueue
 	// leaving has the applied batches whose writes are removed from the overlay before the next evaluation (rule A4).
 	leaving []*inflight
@@ -227,6 +234,7 @@ type sequencer struct {
 func newSequencer(r *Replica) *sequencer {
 	q := &sequencer{r: r, queue: r.store.exec.NewQueue(QueueEval), overlay: &overlay.Overlay{}, timer: r.store.timer()}
 	q.stepping, q.reserved = q.step, reserve.NewTable(&r.store.reservations)
+	q.appliedKey = storefmt.LocalKey(r.id, storefmt.SuffixApplied)
 	q.outcomes = outcomes.NewIndex(&r.store.outcomeBudget)
 	q.member.Wake = func() { q.queue.Post(q.schedule) } // the caller may hold q.mu
 	return q
@@ -587,9 +595,9 @@ func (q *sequencer) endEvaluation() {
 // Tests: TestC1ClosingIsBoundedByTheClock, TestC1AChildBeginsAboveItsParent.
 func (q *sequencer) propose(b *batch) {
 	e := b.entry
-	if e.TS <= q.lastTS || e.TS <= q.closed {
+	if e.First() <= q.lastTS || e.First() <= q.closed {
 		invariant.Fail("range %s: entry timestamp %s not above %s and closed %s (I4, I5)",
-			q.r.id, e.TS, q.lastTS, q.closed)
+			q.r.id, e.First(), q.lastTS, q.closed)
 	}
 	if e.Closed < q.closed || e.Closed > e.TS {
 		invariant.Fail("range %s: the entry at %s closes %s after %s (I5, C1)", q.r.id, e.TS, e.Closed, q.closed)
@@ -601,7 +609,9 @@ func (q *sequencer) propose(b *batch) {
 		invariant.Fail("range %s: the engine would refuse an entry of %d writes (A6)", q.r.id, n)
 	}
 	if invariant.Enabled {
-		assertWrites(b.desc, e)
+		for _, part := range e.Parts() {
+			assertWrites(b.desc, &part)
+		}
 	}
 	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers, postponed: q.postponed.served, bytes: b.bytes}
 	f.ceiling = q.r.store.ceilingOf(e, b.desc)
@@ -638,7 +648,7 @@ func (q *sequencer) propose(b *batch) {
 // Rule A3: A response waits for the writes it has observed.
 // A command that writes nothing receives its response when the entry of its batch is applied. If the whole batch writes
 // nothing, there is no entry. The response then waits until the writes it observed are applied, and for a leadership
-// check that began after the evaluation.
+// check that began after its commands were sent.
 //
 // Without it: a compare-and-swap reports "mismatch, x=1" from the overlay. The leader is then deposed, and x=1 is never
 // committed.
@@ -652,7 +662,7 @@ func (q *sequencer) answerUnwritten(b *batch) {
 	q.mu.inflight = append(q.mu.inflight, f)
 	q.mu.Unlock()
 	// The check needs no token: the evaluation has seen all that is committed and not yet applied, in the overlay.
-	q.r.confirmLeadership(0, func(err error) {
+	q.r.confirmLeadership(nil, 0, witnessOf(b.answers), func(err error) {
 		q.mu.Lock()
 		f.read = true
 		if err != nil && slices.Contains(q.mu.inflight, f) {
@@ -666,6 +676,17 @@ func (q *sequencer) answerUnwritten(b *batch) {
 		q.mu.Unlock()
 		q.r.store.acknowledge(answers)
 	})
+}
+
+// witnessOf returns a witness that vouches for a lease only if those of all commands do.
+func witnessOf(answers []answer) (all *locuspb.Witness) {
+	for i, a := range answers {
+		if i == 0 {
+			all = a.cmd.witness
+		}
+		all = witness.Both(all, a.cmd.witness)
+	}
+	return all
 }
 
 // popLocked removes all complete batches from the head of the queue and returns their answers, in order.

@@ -29,6 +29,8 @@ type evalTx struct {
 	known record
 	// locked: the call has met a lock.
 	locked bool
+	// separate: see Separator.
+	separate bool
 }
 
 func (b *batch) newTx(by *locuspb.Session) *evalTx {
@@ -145,5 +147,13 @@ func (t *evalTx) add(w entry.DataWrite) error {
 	}
 	return nil
 }
+
+// Separator is a Tx whose call may consist of independent commands, each of which writes at most one key once.
+type Separator interface {
+	// SeparateWrites makes each write of the call a version of its own, so a snapshot may show only the first of them.
+	SeparateWrites()
+}
+
+func (t *evalTx) SeparateWrites() { t.separate = true }
 
 func (t *evalTx) Timestamp() hlc.Timestamp { return t.batch.entry.TS }

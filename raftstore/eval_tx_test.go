@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/record/packed"
@@ -17,7 +18,7 @@ import (
 // A call reads its own writes, however many they are and whether or not it scans. The next call of the same batch reads
 // them if the call has succeeded, and none of them if it has failed.
 func TestCallsReadTheirOwnWrites(t *testing.T) {
-	c, rng := newTestCluster(t, 1), rand.New(rand.NewPCG(1, 2))
+	c, rng := newTestCluster(t, 1, withParts), rand.New(rand.NewPCG(1, 2))
 	stored := map[string]string{}
 	c.eval = func(_ *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
 		own := maps.Clone(stored)
@@ -34,10 +35,14 @@ func TestCallsReadTheirOwnWrites(t *testing.T) {
 				}))
 				require.Equal(t, own, scanned)
 			case n < 6:
-				require.NoError(t, tx.Delete(k))
+				if err := tx.Delete(k); err != nil {
+					return nil, err // an earlier call has written the key, so this one runs again (rule A5)
+				}
 				delete(own, string(k))
 			case n < 20:
-				require.NoError(t, tx.Put(k, []byte(v), 0))
+				if err := tx.Put(k, []byte(v), 0); err != nil {
+					return nil, err
+				}
 				own[string(k)] = v
 			default:
 				got, found, err := tx.Get(k)
@@ -62,6 +67,7 @@ func TestCallsReadTheirOwnWrites(t *testing.T) {
 		c.settle()
 		for _, p := range sent {
 			require.True(t, p.answered())
+			require.NotEqual(t, api.CodeRetry, api.CodeOf(p.err()))
 		}
 	}
 	require.NotEmpty(t, stored)

@@ -111,6 +111,8 @@ func (f feedStore) Go(step func())  { f.s.exec.Go(QueueRead, step) }
 func (f feedStore) Yield()          { f.s.yield() }
 func (f feedStore) Fatal(err error) { f.s.fatal(err) }
 
+func (f feedStore) ClusterVersion() uint32 { return uint32(f.s.opts.Gate.Version()) }
+
 func (f feedStore) Stopped() error {
 	if f.s.stopped() {
 		return errStopping
@@ -135,7 +137,7 @@ func (f feedRange) AwaitExpiries(until hlc.Timestamp) {
 }
 
 func (f feedRange) ConfirmLeadership(token hlc.Timestamp, done func(error)) {
-	f.r.confirmLeadership(token, done)
+	f.r.confirmLeadership(nil, token, nil, done)
 }
 
 func (f feedRange) WhenClosed(ts hlc.Timestamp, done func(error)) { f.r.whenClosed(ts, done) }

@@ -16,9 +16,11 @@ import (
 // Rule C18: A wider retention window only delays garbage collection.
 // Moves and merges wait for Options.Retention alone (rules C9 and M6), and the history that is older is best effort. A
 // store drops it while its disk is nearly full, and shortens it while the versions of one key outgrow the engine's
-// tables. The position of a continuous backup also gives way on a nearly full disk, because it outlives its process. A read
-// that needs dropped history is refused, and tries the other replicas. Checkpoints save the window, so it also holds
-// after a restart without a placement driver.
+// tables. The position of a continuous backup also gives way on a nearly full disk, because it outlives its process. A
+// read that needs dropped history is refused, and tries the other replicas. Checkpoints save the window, so it also
+// holds after a restart without a placement driver.
+//
+// Within Options.Retention, package keybudget keeps the versions of a key from outgrowing a table.
 //
 // Without it: a day of overwritten data fills the disks, and the cluster refuses puts until the day is over. Or a
 // decommission takes a day.
@@ -61,7 +63,7 @@ func (s *Store) collectedWindow(now hlc.Timestamp) time.Duration {
 	if e, ok := s.engine.(engine.Crowded); ok {
 		if upTo := e.ExcessVersions(1); upTo > s.holds.Discarded() {
 			from, crowded = s.holds.TimeOf(upTo, now), s.holds.TimeBelow(upTo)
-			if upTo := e.ExcessVersions(crowding); upTo > s.holds.Discarded() {
+			if upTo := e.ExcessVersions(s.crowding()); upTo > s.holds.Discarded() {
 				s.holds.RaiseFloor(min(s.holds.TimeBelow(upTo), now.Add(-s.opts.Retention)))
 			}
 		}

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	crand "crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -246,8 +247,8 @@ func (n *testNode) tryStart() error {
 		RaiseFormat: func(v version.Number) error { n.raised = append(n.raised, v); return nil },
 		Ident:       n.ident(), Engine: n.eng, Log: n.wal, Files: n.files, SnapshotDir: "/snapshots",
 		Clock:     hlc.NewClock(func() time.Time { return n.wall }, 0),
-		Monotonic: func() time.Duration { return n.mono },
-		Executor:  n.exec, Transport: testTransport{n}, Evaluator: n.c, Rand: rand.New(rand.NewPCG(uint64(n.id), n.starts)),
+		Monotonic: func() time.Duration { return n.mono }, Machine: uint64(n.id),
+		Executor: n.exec, Transport: testTransport{n}, Evaluator: n.c, Rand: rand.New(rand.NewPCG(uint64(n.id), n.starts)),
 		OnFatal: func(err error) { n.fatal = err }, Carry: n.c.carry,
 	}
 	// With this, followers have applied everything once the cluster is at rest, and may be ahead of their leader.
@@ -698,6 +699,7 @@ func (p *pending) err() error {
 func (p *pending) ts() hlc.Timestamp { return hlc.Timestamp(p.resp.GetTimestamp()) }
 
 // send hands a request to a store and does not settle. If the request has no bounds epoch, it gets the store's.
+// If it has no witness, it gets that of a caller on another machine whose clock agrees with the store's.
 func (n *testNode) send(id ids.RangeID, req *locuspb.Request) *pending {
 	tl, answered := n.newTimeline()
 	p := &pending{timeline: tl}
@@ -706,6 +708,7 @@ func (n *testNode) send(id ids.RangeID, req *locuspb.Request) *pending {
 	if i, ok := n.Range(id); ok && req.BoundsEpoch == 0 {
 		req.BoundsEpoch = i.Descriptor.Epoch.Bounds
 	}
+	req.Witness = cmp.Or(req.Witness, n.witness())
 	n.DoWith(req, RequestOptions{Timeline: tl}, func(r *locuspb.Response) {
 		answered()
 		p.resp = r
@@ -716,6 +719,8 @@ func (n *testNode) send(id ids.RangeID, req *locuspb.Request) *pending {
 	})
 	return p
 }
+
+func (n *testNode) witness() *locuspb.Witness { return &locuspb.Witness{At: int64(n.mono), Since: -1} }
 
 // do sends a request and settles. It fails the test if there is no response.
 func (c *testCluster) do(n *testNode, id ids.RangeID, req *locuspb.Request) *pending {

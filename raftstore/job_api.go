@@ -227,7 +227,18 @@ func stepResultOf(out jobeval.StepResult) StepResult {
 
 // follow evaluates a Follow. If a is not nil, it is the run of the step's only call.
 func (e jobEval) follow(f *Follow, a *attempt) (Followed, error) {
-	out, err := e.Follow(f.internal(), e.attempted(a))
+	in, until := f.internal(), e.Elapsed()+jobeval.StepTime
+	out, err := e.Follow(in, e.attempted(a))
+
+	// A call that needs a key which an earlier call has written goes into the entry's next part (rule A5).
+	for err == nil && out.Stopped && !e.Full() && e.Size() < jobeval.StepBytes && e.Elapsed() < until && e.b.nextPart() {
+		in = in.Rest(out)
+		rest, refused := e.b.jobs().Follow(in, nil)
+		if refused != nil {
+			break // the next step meets the same error
+		}
+		out = rest
+	}
 	return followedOf(out), err
 }
 

@@ -315,6 +315,9 @@ func (e jobEval) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 		if answer.Done > 0 && (e.Full() || e.Elapsed()-began > deliverTime) {
 			break
 		}
+		if answer.Done > 0 && e.b.nextPart() { // the messages to a key usually write the same keys (rule A5)
+			e = e.b.jobs()
+		}
 		receipt, err := e.Record(keyrecord.Receipt, d.Key, m.Id)
 		if err != nil {
 			return nil, e.Fail(err)

@@ -32,7 +32,7 @@ func (c *testCluster) carryNow(req *locuspb.Request, done func(*locuspb.Response
 		}
 		if i, ok := n.Lookup(message.RoutingKey(req)); ok && i.Leaseholder {
 			req.RangeId, req.BoundsEpoch = uint64(i.Descriptor.ID), i.Descriptor.Epoch.Bounds
-			n.Do(req, 0, done)
+			n.Do(req, done)
 			return
 		}
 	}

@@ -80,16 +80,16 @@ type unreadBudget struct {
 	slowestJob atomic.Value
 }
 
-// crowding is the multiple of engine.Tuning.KeyBytes up to which the versions of one key are kept for readers. That is
-// 1 GiB, a quarter of what a table can have.
-const crowding = 8
+// crowding returns the multiple of Options.KeyBytes up to which the versions of one key are kept for readers. That is
+// at most 1 GiB, a quarter of what a table can have.
+func (s *Store) crowding() int { return int(max(1, min(8, 1<<30/s.opts.KeyBytes))) }
 
 // bytes returns Options.UnreadBudget, or less if the engine would get too many versions of one key within it. That
 // estimate assumes a steady workload, so it serves only for an early report.
 func (b *unreadBudget) bytes(s *Store) int64 {
 	budget := s.opts.UnreadBudget()
 	if from := hlc.Timestamp(b.crowdedFrom.Load()); from != 0 {
-		return min(budget, crowding*s.holds.WrittenSince(from))
+		return min(budget, int64(s.crowding())*s.holds.WrittenSince(from))
 	}
 	return budget
 }

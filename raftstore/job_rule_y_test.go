@@ -140,7 +140,7 @@ func (c *testCluster) busy(seconds int) {
 //
 // *Breaks:* the answer to a step is lost, the next leaseholder takes it again, and a change has its effect twice.
 func TestY1AStepIsTakenOnce(t *testing.T) {
-	c := newTriggerCluster(t, 3)
+	c := newTriggerCluster(t, 3, withParts)
 	f := c.follower(testRange, "job")
 	for _, v := range []string{"1", "2", "3"} {
 		c.ok(testRange, put("k", v))

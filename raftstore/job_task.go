@@ -293,7 +293,7 @@ const (
 // showTasks answers a GET or a LIST, linearizably.
 func (r *Replica) showTasks(req *locuspb.Request, reply func(*locuspb.Response)) {
 	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
-	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+	r.confirmFor(req, nil, func(err error) {
 		if err != nil {
 			fail(err)
 			return

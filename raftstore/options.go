@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/protocol/witness"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/session"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -93,10 +94,12 @@ type Options struct {
 
 	// TickInterval is the time between two calls of Tick. Default 100 ms.
 	TickInterval time.Duration
+	// Machine is the machine.Machine.ID of the store; 0: it is not known.
+	Machine uint64
 	// Reads says whether reads may rely on a lease. Default ReadLease.
 	Reads ReadMode
-	// MaxClockDrift is the largest relative difference between the rates of two stores' monotonic clocks. Default 0.05,
-	// about a hundred times the usual difference.
+	// MaxClockDrift is the largest relative difference between the rates of two stores' monotonic clocks. Default
+	// witness.MaxDrift.
 	MaxClockDrift float64
 	// LeaseMargin is subtracted from the length of leases, for the limited resolution of the clocks. Default a tenth of
 	// a tick.
@@ -225,6 +228,9 @@ type Options struct {
 	Eraser *Eraser
 	// Retention is how far back a timestamp can be read at least; see Store.SetWindow. Default 10 minutes.
 	Retention time.Duration
+	// KeyBytes bounds the versions of one key that are written at once, and then in each Retention. It should equal
+	// engine.Tuning.KeyBytes. Default 128 MiB.
+	KeyBytes int64
 	// UnreadBudget returns how many bytes the store may apply while it keeps changes that a reader has not read (rule
 	// Y4). It must not wait. Default: 1 GiB.
 	UnreadBudget func() int64
@@ -243,7 +249,7 @@ func setDefault[T comparable](p *T, v T) {
 
 func (o *Options) setDefaults() {
 	setDefault(&o.TickInterval, 100*time.Millisecond)
-	setDefault(&o.MaxClockDrift, 0.05)
+	setDefault(&o.MaxClockDrift, witness.MaxDrift)
 	setDefault(&o.LeaseMargin, o.TickInterval/10)
 	setDefault(&o.ElectionTicks, 10)
 	setDefault(&o.HeartbeatTicks, 2)
@@ -280,6 +286,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.ReclaimKeys, 100_000)
 	setDefault(&o.Eraser, &Eraser{})
 	setDefault(&o.Retention, 10*time.Minute)
+	setDefault(&o.KeyBytes, 128<<20)
 	setDefault(&o.Logger, slog.New(slog.DiscardHandler))
 	if o.RaiseFormat == nil {
 		o.RaiseFormat = func(version.Number) error { return nil }

@@ -203,7 +203,7 @@ func (r *racing) do(key []byte, req *locuspb.Request) (*locuspb.Response, error)
 		}
 		tries++
 		answer := make(chan *locuspb.Response, 1)
-		send := func(s *Store) { s.Do(attempt, 0, func(p *locuspb.Response) { answer <- p }) }
+		send := func(s *Store) { s.Do(attempt, func(p *locuspb.Response) { answer <- p }) }
 		if i := s.opts.StoreID - 1; r.turns[i] != nil {
 			r.inbox[i] <- send
 		} else {

@@ -66,7 +66,7 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 		}
 		m, err := decodeMessage(env.Message)
 		if err != nil || !isPeerMessage(m.GetType()) || m.GetFrom() == 0 || m.GetTo() != env.ToReplica || m.GetFrom() != env.FromReplica || badContext(m) {
-			s.logger.Warn("raft message refused", "from", from, "range", env.RangeId, "error", err)
+			s.logger.Warn("raft message refused", "from", from, "range", env.RangeId, "type", m.GetType(), "error", err)
 			continue
 		}
 		if len(m.GetEntries()) > 0 && !s.flow.acceptEntries(len(env.Message), s.opts.Flow.BacklogBytes) {

@@ -548,6 +548,7 @@ func (r *Replica) envelope(s *replicaState, m *raftpb.Message, to ids.StoreID) *
 			e.DroppedKeyspace = r.store.opts.droppedKeyspace(s.desc.Span.Start)
 		case raftpb.MsgHeartbeatResp:
 			e.Oldest = uint64(r.oldestHere())
+			e.DroppedKeyspace = r.store.opts.droppedKeyspace(s.desc.Span.Start)
 		}
 	}
 	return e

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"math"
-	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -183,7 +182,7 @@ func (r *Replica) tooOld(ts hlc.Timestamp) error {
 	return &api.TimestampUnavailableError{Timestamp: ts, Oldest: oldest, Reason: reason, Elsewhere: elsewhere}
 }
 
-// read serves a get or a scan at the consistency level of the request. arrived is as in Store.Do.
+// read serves a get or a scan at the consistency level of the request.
 //
 // Rule I6: Reads see acknowledged writes.
 // A linearizable read reflects every write that was acknowledged before the read began.
@@ -194,24 +193,24 @@ func (r *Replica) tooOld(ts hlc.Timestamp) error {
 //
 // Tests: the simulation (Porcupine, on gets and read-only calls); TestDeposedLeadersAnswerNoRead,
 // TestReadCallsAreReads.
-func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline.Timeline, done func(*locuspb.Response)) {
+func (r *Replica) read(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
 	fail := func(err error) { done(&locuspb.Response{Error: api.ToProto(err)}) }
-	c := req.Consistency
+	c, tl := req.Consistency, o.Timeline
 	serve := func(ts hlc.Timestamp) {
 		tl.Enter(timeline.Queue)
-		r.store.exec.Go(QueueRead, func() { r.serve(req, ts, false, tl, done) })
+		goRead(r.store.exec, QueueRead, o.Receiver, fail, func() { r.serve(req, ts, false, tl, done) })
 	}
 	switch c.GetLevel() {
 	case locuspb.ConsistencyLevel_LINEARIZABLE:
 		r.steady.noteFresh(r)
 		if get := req.GetGet(); get != nil {
-			if resp, ok := r.getCached(req, get.Key, arrived); ok {
+			if resp, ok := r.getCached(req, get.Key); ok {
 				tl.CacheHit()
 				done(resp)
 				return
 			}
 		}
-		r.confirmLeadershipFor(tl, hlc.Timestamp(req.Token), func(err error) {
+		r.confirmFor(req, tl, func(err error) {
 			if err != nil {
 				fail(err)
 				return

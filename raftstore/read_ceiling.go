@@ -97,8 +97,8 @@ func (q *sequencer) closable(want hlc.Timestamp, retry func(error)) (limit hlc.T
 	for _, f := range q.mu.inflight {
 		switch {
 		case f.entry == nil || f.applied:
-		case f.entry.TS <= want && f.entry.ChangesRecords():
-			limit, last = min(limit, f.entry.TS.Prev()), f
+		case f.entry.First() <= want && f.entry.ChangesRecords():
+			limit, last = min(limit, f.entry.First().Prev()), f
 		case last == nil || last.ceiling < want:
 			last = f
 		}
@@ -147,14 +147,14 @@ func (r *Replica) whenReadable(tl *timeline.Timeline, ts hlc.Timestamp, f func(e
 // timestamp can still arrive.
 func (r *Replica) readWithValidity(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
 	var until hlc.Timestamp
-	if arrived := int64(o.Arrived); arrived != 0 && r.seq.validityAsked.Swap(arrived) == arrived {
+	if at := req.Witness.GetAt(); at != 0 && r.seq.validityAsked.Swap(at) == at {
 		// Reading the clock costs more than a cached get, so only the first get of a frame does it.
 		until, _ = r.closeInMemory(r.store.clock.Last(), nil)
 	} else {
 		until, _ = r.closeInMemory(r.store.clock.Now(), nil)
 		r.useCeiling()
 	}
-	r.read(req, o.Arrived, o.Timeline, func(resp *locuspb.Response) {
+	r.read(req, o, func(resp *locuspb.Response) {
 		if get := resp.GetGet(); get != nil {
 			get.ValidUntil = uint64(until)
 		}

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
@@ -43,16 +44,16 @@ type readRounds struct {
 // maxWaitingReads bounds the reads that wait for one round.
 const maxWaitingReads = 1 << 16
 
-// confirmLeadership calls f with nil once this replica is known to have led at some time after the call, and to show
-// every write that was acknowledged by that time, or that a client with the timestamp token may have read. Otherwise it
-// calls f with an error. Under a lease it does not ask a quorum.
-func (r *Replica) confirmLeadership(token hlc.Timestamp, f func(error)) {
-	r.confirmLeadershipFor(nil, token, f)
+// confirmFor is confirmLeadership for a request. tl may be nil.
+func (r *Replica) confirmFor(req *locuspb.Request, tl *timeline.Timeline, f func(error)) {
+	r.confirmLeadership(tl, hlc.Timestamp(req.Token), req.Witness, f)
 }
 
-// confirmLeadershipFor is confirmLeadership for a request with a timeline.
-func (r *Replica) confirmLeadershipFor(tl *timeline.Timeline, token hlc.Timestamp, f func(error)) {
-	index, leased := r.underLease(token)
+// confirmLeadership calls f with nil once this replica is known to have led at some time after the request with the
+// witness w was sent, or after the call if w is nil. It then shows every write that was acknowledged by that time, or
+// that a client with the timestamp token may have read. Otherwise it calls f with an error.
+func (r *Replica) confirmLeadership(tl *timeline.Timeline, token hlc.Timestamp, w *locuspb.Witness, f func(error)) {
+	index, leased := r.underLease(token, w)
 	if leased && index == 0 {
 		f(nil)
 		return
@@ -123,6 +124,9 @@ func (q *readRounds) kick(r *Replica) { r.post(raftInput{run: func() {}}) }
 func (q *readRounds) ask(r *Replica) {
 	q.id = r.store.readIDs.Add(1) // unique within the process
 	q.ticks = 0
+	if r.raft.node.BasicStatus().RaftState != raft.StateLeader {
+		return // Raft would forward the round to the new leader; roleChanged is about to fail it
+	}
 	r.raft.node.ReadIndex(binary.LittleEndian.AppendUint64(nil, q.id))
 	r.store.metrics.rounds.Add(1)
 }

@@ -38,9 +38,8 @@ import (
 type ReadMode uint8
 
 const (
-	// ReadLease reads under the lease while there is one, and asks a quorum otherwise. It assumes that the rates of
-	// monotonic clocks differ by no more than Options.MaxClockDrift, and that no machine's clock stops while others
-	// run.
+	// ReadLease reads under the lease if the caller's clock vouches for it (rule D15), and asks a quorum otherwise. It
+	// assumes that the rates of running clocks differ by no more than Options.MaxClockDrift.
 	ReadLease ReadMode = iota
 	// ReadIndex asks a quorum for each read, or once for several. It assumes nothing about clocks.
 	ReadIndex
@@ -74,24 +73,48 @@ func (o *Options) leaseLength() time.Duration {
 // lease, with the value from before the put.
 //
 // Tests: TestD3…; the simulation, with clocks of different rates.
-func (s *replicaState) leased(now time.Duration) bool {
+func (s *replicaState) leased(w *locuspb.Witness, o *Options) bool {
 	if s.applied.Merge.Frozen() {
 		return false
 	}
-	return s.leaseholder && !s.frozen && !s.ingesting && !s.gone && !s.leaseVoid && now < s.leaseUntil
+	serving := s.leaseholder && !s.frozen && !s.ingesting && !s.gone && !s.leaseVoid
+	return serving && s.vouchedFor(w, o)
+}
+
+// vouchedFor says whether the lease was valid when a request was sent. w is nil for a request of the node itself.
+//
+// Rule D15: No read depends on the clock of one machine alone.
+// A read uses a lease only if the lease was valid, when the read was sent, both by the store's clock and by that of a
+// caller on another machine (package witness). That is early enough, because all writes that the read must see were
+// acknowledged before. A witness says nothing about a later moment, so it serves only the request with which it came.
+// No witness is needed if all voters are on one machine, because their clocks stop together. A majority would not do:
+// a voter that has not answered the round has promised nothing. This assumes that no store moves to another machine
+// between a round and a pause that begins under its lease.
+//
+// Without it: a hypervisor pauses the leaseholder's machine with its clocks, and the others elect a leader and
+// acknowledge a put. After the pause, a get misses that put.
+//
+// Tests: TestD15…; the simulation (suspend.go); TestASuspendedLeaseholderServesNoStaleRead in bench/kill.
+func (s *replicaState) vouchedFor(w *locuspb.Witness, o *Options) bool {
+	local := s.localEpoch != 0 && s.localEpoch == s.desc.Epoch.Conf
+	if w == nil {
+		return local && o.Monotonic() < s.leaseUntil
+	}
+	began := s.leaseUntil - o.leaseLength()
+	witnessed := w.Since != 0 && time.Duration(w.Since) < began
+	return (local || witnessed) && time.Duration(w.At) < s.leaseUntil
 }
 
 // underLease says whether a linearizable read may be answered under the lease, once index is applied. token is the
 // highest timestamp that the client has seen. If the client may have seen a write that is committed but not yet applied
 // here, for example in a read from a follower, index is the commit index. Otherwise it is 0.
-func (r *Replica) underLease(token hlc.Timestamp) (index ids.Index, ok bool) {
+func (r *Replica) underLease(token hlc.Timestamp, w *locuspb.Witness) (index ids.Index, ok bool) {
 	if r.store.opts.Reads != ReadLease {
 		return 0, false
 	}
-	now := r.store.opts.Monotonic()
 	r.mu.RLock()
 	s := &r.mu.state
-	if ok = s.leased(now); ok && token > s.applied.TS && s.committed > s.applied.Index {
+	if ok = s.leased(w, &r.store.opts); ok && token > s.applied.TS && s.committed > s.applied.Index {
 		index = s.committed
 	}
 	r.mu.RUnlock()
@@ -116,12 +139,17 @@ func (r *Replica) grantLease(asked time.Duration) {
 		return
 	}
 	until := asked + r.store.opts.leaseLength()
+	var localEpoch uint64
+	if d := r.snapshot().desc; r.store.clocks.onOneMachine(d, r.store.opts.StoreID) {
+		localEpoch = d.Epoch.Conf
+	}
 	r.update(func(s *replicaState) {
 		if !s.isLeader {
 			invariant.Fail("range %s: a round has outlasted the leadership of term %d (I8)", r.id, s.term)
 		}
 		if s.leaseholder && !s.leaseVoid {
 			s.leaseUntil = max(s.leaseUntil, until)
+			s.localEpoch = localEpoch
 		}
 	})
 }
@@ -183,7 +211,8 @@ func (r *Replica) mayTick() bool {
 // If a linearizable get, scan or read-only call follows another after a pause of 0.5 to 12 s, the leaseholder renews its
 // lease (rule D3) until 12 s after the last. Later pages of a scan, fresh timestamps, feeds, jobs and polls for tasks do not
 // count. A store keeps at most a quarter of Options.PacedReplicas leaders awake for this rule and rule D12, so that they
-// and the followers of other stores' leaders do not crowd it (rule D10).
+// and the followers of other stores' leaders do not crowd it (rule D10). A caller that was itself silent for more than a
+// few seconds may still need a round, because its clock then vouches for too little of the lease (rule D15).
 //
 // Without it: a lease lasts less than a second, so a get every 2 s always waits for another region.
 //

@@ -32,7 +32,7 @@ func leasedCluster(t *testing.T, tune ...func(*Options)) (*testCluster, *testNod
 
 func (n *testNode) leased(id ids.RangeID) bool {
 	s := n.replica(id).snapshot()
-	return s.leased(n.mono)
+	return s.leased(n.witness(), &n.opts)
 }
 
 // depose ticks the other stores until they have elected one of them as leader, which it returns. No time passes.

@@ -1,8 +1,6 @@
 package raftstore
 
 import (
-	"time"
-
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
@@ -69,13 +67,15 @@ func (s *Store) applyRows(outcomes []outcome) {
 		if o.entry.Sweep != nil {
 			keep = 0 // an expiry does not make a read of its key likely
 		}
-		for j := range o.entry.Data {
-			w := &o.entry.Data[j]
-			row := rowcache.Row{}
-			if !w.Delete {
-				row = rowcache.Row{Found: true, Value: w.Value, Timestamp: o.entry.Timestamp(w), Expires: w.Expires}
+		for later, part := range o.entry.Parts() {
+			for j := range part.Data {
+				w := &part.Data[j]
+				row := rowcache.Row{}
+				if !w.Delete {
+					row = rowcache.Row{Found: true, Value: w.Value, Timestamp: part.Timestamp(w), Expires: w.Expires}
+				}
+				s.rows.Apply(o.seq-ids.Seq(later), w.Key, row, keep)
 			}
-			s.rows.Apply(o.seq, w.Key, row, keep)
 		}
 	}
 }
@@ -93,22 +93,16 @@ func (r *Replica) rowCacheGen() uint64 {
 
 // getCached answers a linearizable get on the caller's goroutine, if this replica has a lease and the cache has the
 // row. It takes all state in one critical section (rule D1). If it returns false, the get must take the ordinary path.
-//
-// The lease has to be valid at some time after the request has arrived (rule D3), so arrived is as good as a later time:
-// see Store.Do.
-func (r *Replica) getCached(req *locuspb.Request, key []byte, arrived time.Duration) (*locuspb.Response, bool) {
+func (r *Replica) getCached(req *locuspb.Request, key []byte) (*locuspb.Response, bool) {
 	s := r.store
 	if s.rows == nil || s.opts.Reads != ReadLease {
 		return nil, false
 	}
 	published := ids.Seq(s.published.Load())
-	if arrived == 0 {
-		arrived = s.opts.Monotonic()
-	}
 	token := hlc.Timestamp(req.Token)
 	r.mu.RLock()
 	st := &r.mu.state
-	ok := st.leased(arrived) && req.BoundsEpoch == st.desc.Epoch.Bounds && st.desc.Span.Contains(key) &&
+	ok := st.leased(req.Witness, &s.opts) && req.BoundsEpoch == st.desc.Epoch.Bounds && st.desc.Span.Contains(key) &&
 		(token <= st.applied.TS || st.committed <= st.applied.Index) && st.locks.Exclusive(key) == nil
 	rows, at := st.rowsAt(published), st.applied.TS
 	r.mu.RUnlock()

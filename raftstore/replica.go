@@ -124,6 +124,8 @@ type replicaState struct {
 	// this term.
 	leaseUntil time.Duration
 	leaseVoid  bool
+	// localEpoch is the configuration epoch in which the lease was granted, if all voters were on this machine; else 0.
+	localEpoch uint64
 	// committed is the highest index that Raft has reported as committed. If this replica leads, no other replica
 	// learns of a commit earlier.
 	committed ids.Index

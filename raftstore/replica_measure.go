@@ -29,6 +29,8 @@ type Measure struct {
 	Middle []byte
 	// Sample has up to measureKeys keys, with about equally many bytes between them.
 	Sample [][]byte
+
+	deleted uint64 // bytes of the keys of deleted records, which take as long to read as others
 }
 
 const (
@@ -174,6 +176,7 @@ func (m *measuring) step() {
 	until := m.found.Bytes + measureStepBytes
 	for n := 0; it.Valid() && n < measureStep && m.found.Bytes < until && err == nil; n++ {
 		if it.Deleted() {
+			m.found.deleted += uint64(len(it.Key()))
 			it.Next()
 			continue
 		}
@@ -356,7 +359,7 @@ func (s *Store) afterRecount(r *Replica, m Measure, began time.Duration, pause i
 		r.post(raftInput{run: r.shareMeasured})
 	}
 	ended := s.opts.Monotonic()
-	read := time.Millisecond + time.Duration(m.Bytes)*time.Second/slowestRecount
+	read := time.Millisecond + time.Duration(m.Bytes+m.deleted)*time.Second/slowestRecount
 	return ended + time.Duration(pause)*min(ended-began, read)
 }
 

@@ -163,3 +163,22 @@ func TestASlowMachineCountsRightly(t *testing.T) {
 		t.Errorf("%d records are known after 5 s", n)
 	}
 }
+
+// A range with a busy queue has few records and many deleted ones. Measuring it must not take ever more of the CPU.
+func TestDeletedRecordsLengthenThePauseAfterAMeasurement(t *testing.T) {
+	c := newTestCluster(t, 1)
+	s := c.node(1).Store
+	pause := func() time.Duration {
+		m, now := c.measure(testRange), s.opts.Monotonic()
+		return s.afterRecount(s.replica(testRange), m, now-time.Minute, recountPause) - now
+	}
+	before := pause()
+	for i := range 100 {
+		key := fmt.Sprintf("%0500d", i)
+		c.ok(testRange, put(key, "v"))
+		c.ok(testRange, remove(key))
+	}
+	if after := pause(); after < 2*before {
+		t.Errorf("the pause is %v without deleted records, and %v with them", before, after)
+	}
+}

@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/demand"
 	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
+	"github.com/locuskv/locus/raftstore/internal/keybudget"
 	"github.com/locuskv/locus/raftstore/internal/liveness"
 	"github.com/locuskv/locus/raftstore/internal/outcomes"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
@@ -81,6 +82,8 @@ type Store struct {
 	reservations reserve.Account
 	// outcomeBudget is shared by the sequencers' indexes of outcomes.
 	outcomeBudget outcomes.Budget
+	// versions is shared by the sequencers.
+	versions *keybudget.Budget
 
 	applier   *applier
 	logWriter *logWriter

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/protocol/witness"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/clockoffset"
 	"github.com/locuskv/locus/raftstore/internal/flow"
@@ -64,6 +65,8 @@ type clockWatch struct {
 	mu struct {
 		sync.Mutex
 		samples map[ids.StoreID]clockoffset.Sample
+		// neighbors says of other stores whether they run on this store's machine.
+		neighbors map[ids.StoreID]bool
 		// peers are the stores that this one shares ranges with.
 		peers map[ids.StoreID]bool
 		// alone: this store is the only voter of at least one range.
@@ -115,6 +118,25 @@ func (s *Store) ClockState() ClockState {
 // The only voter of a range is never fenced: no other replica could serve the range.
 func (r *Replica) fenced(d *topology.Descriptor) bool {
 	return r.store.clocks.off.Load() && d != nil && len(d.Voters()) > 1
+}
+
+// noteMachine records whether another store runs on this store's machine.
+func (w *clockWatch) noteMachine(store ids.StoreID, same bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.mu.neighbors == nil {
+		w.mu.neighbors = make(map[ids.StoreID]bool)
+	}
+	w.mu.neighbors[store] = same
+}
+
+// onOneMachine reports whether all replicas of a range that vote, other than the store self, are on this machine.
+func (w *clockWatch) onOneMachine(d *topology.Descriptor, self ids.StoreID) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !slices.ContainsFunc(d.Replicas, func(rep topology.Replica) bool {
+		return rep.Role != topology.Learner && rep.Store != self && !w.mu.neighbors[rep.Store]
+	})
 }
 
 // probeTicks is the interval, in ticks, at which a store asks others for their clocks. A store whose own clock is off
@@ -187,6 +209,9 @@ func (s *Store) allApplied(st *replicaState, id ids.RangeID) bool {
 func (s *Store) sendProbe(to ids.StoreID, p *locuspb.ClockProbe, unheard ...uint64) {
 	h := s.flow.Health(s.opts.StoreID)
 	p.Pressure, p.Stalled = h.Pressure, h.Stalled
+	if p.Wall != 0 && s.opts.Gate.Version() >= version.SafeDefaults {
+		p.Clock = &locuspb.CallerClock{Machine: s.opts.Machine, Monotonic: int64(s.opts.Monotonic())}
+	}
 	e := &locuspb.RaftEnvelope{
 		FromStore: uint64(s.opts.StoreID), ToStore: uint64(to), Probe: p,
 		Unheard: unheard, LivenessMs: uint64(s.liveness.Promise().Milliseconds()),
@@ -214,6 +239,7 @@ func (s *Store) heardProbe(from ids.StoreID, p *locuspb.ClockProbe) {
 		s.opts.OnRoundTrip(from, now-asked)
 	}
 	s.liveness.Answered(from, now-asked)
+	s.clocks.noteMachine(from, witness.SameMachine(p.Clock, s.opts.Machine, asked, now))
 	sample, drift := clockoffset.NewSample(asked, now, time.Duration(p.Wall)), s.opts.MaxClockDrift
 	w := &s.clocks
 	w.mu.Lock()

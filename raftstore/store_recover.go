@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/feed"
+	"github.com/locuskv/locus/raftstore/internal/keybudget"
 	"github.com/locuskv/locus/raftstore/internal/liveness"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
@@ -55,6 +56,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s.reservations.MaxBytes = o.WaitingBytes / 8
 	s.outcomeBudget.Limit = o.OutcomeIndexBytes
+	s.versions = keybudget.New(o.KeyBytes, o.Retention)
 	if o.RangeEnd == nil {
 		s.opts.RangeEnd = s.rangeEnd
 	}

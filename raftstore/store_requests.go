@@ -3,7 +3,6 @@ package raftstore
 import (
 	"errors"
 	"sync"
-	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -15,25 +14,20 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 )
 
-// Do executes one data request. It calls done exactly once, on an arbitrary worker. arrived is a reading of
-// Options.Monotonic after the request had arrived here, or 0. Requests that arrive together share one, because reading
-// that clock is a system call.
-func (s *Store) Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
-	s.DoWith(req, RequestOptions{Arrived: arrived}, done)
-}
-
-// DoWhile is Do for a client with a connection. A reservation that the request makes ends when gone is closed.
-func (s *Store) DoWhile(gone <-chan struct{}, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
-	s.DoWith(req, RequestOptions{Arrived: arrived, Gone: gone}, done)
+// Do executes one data request. It calls done exactly once, on an arbitrary worker.
+func (s *Store) Do(req *locuspb.Request, done func(*locuspb.Response)) {
+	s.DoWith(req, RequestOptions{}, done)
 }
 
 // RequestOptions are what the caller knows about a request besides its message. All are optional.
 type RequestOptions struct {
-	Arrived time.Duration   // as in Store.Do
-	Gone    <-chan struct{} // as in Store.DoWhile
+	// Gone is closed when the client has disconnected. That ends a reservation that the request has made.
+	Gone <-chan struct{}
 	// Timeline records the stages of the request until it is answered. It must be in the stage Queue. Its clock must be
 	// both Options.Stopwatch and the Executor's Timer, whose readings the commands of an entry share.
 	Timeline *timeline.Timeline
+	// Receiver makes a get, a scan or a read-only call wait while its client takes no responses (rule U36).
+	Receiver Receiver
 	// Procedure runs the procedure that the request calls. Such a request needs it.
 	Procedure Procedure
 	// Rider commits with the request, which must be the transaction of a procedure, and has no session.
@@ -60,6 +54,9 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 	reply := func(resp *locuspb.Response) {
 		resp = r.dropped.filter(req, resp)
 		resp.Id = req.Id
+		if req.GetGet().GetNoValue() && resp.GetGet() != nil {
+			resp.GetGet().Value = nil
+		}
 		done(resp)
 	}
 	fail := func(err error) { reply(&locuspb.Response{Error: api.ToProto(err)}) }
@@ -75,7 +72,7 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 		case get.GetValidity() && req.Consistency.GetLevel() == locuspb.ConsistencyLevel_LINEARIZABLE:
 			r.readWithValidity(req, o, reply)
 		default:
-			r.read(req, o.Arrived, tl, reply)
+			r.read(req, o, reply)
 		}
 	case *locuspb.Request_Reservation:
 		r.changeReservations(req, reply)
@@ -83,7 +80,7 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 		// Optimistic calls may take seconds, so they don't run as read-only calls. A retry goes to the sequencer, which
 		// knows the result of an earlier attempt: that may have run a version of the function that writes (rule B1).
 		if op.Call.ReadOnly && !op.Call.Optimistic && !req.Session.GetRetry() && req.Idempotency == nil {
-			r.readCall(req, tl, reply)
+			r.readCall(req, o, reply)
 		} else {
 			s.command(r, req, tl, reply)
 		}
@@ -176,7 +173,7 @@ func (r *Replica) startCommand(req *locuspb.Request, with attached, size int, tl
 		s.callOptimistically(r, req, nil, 0, tl, reply)
 		return
 	}
-	r.seq.submit(&command{req: req, bytes: size, arrived: s.arrival(), timeline: tl, done: reply})
+	r.seq.submit(&command{req: req, witness: req.Witness, bytes: size, arrived: s.arrival(), timeline: tl, done: reply})
 }
 
 // checkCommand returns an error if this replica can't take a command for a range with these bounds.
@@ -294,7 +291,7 @@ func (r *Replica) clockAt(req *locuspb.Request, tl *timeline.Timeline, reply fun
 		r.useCeiling() // the entry is replicated while the clock travels to the reader and the read comes back
 	}
 	tl.Rename(timeline.ReadIndex)
-	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
+	r.confirmFor(req, nil, func(err error) {
 		if held := r.snapshot().locks.ExclusiveIn(api.SpanFromProto(req.GetClockAt().GetSpan())); err == nil && len(held) > 0 {
 			tl.Enter(timeline.LockWait)
 			r.awaitLocks(held, req.GetClockAt().GetSpan().GetStart(), endedOrBehind, answer)
@@ -317,7 +314,9 @@ func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts 
 		return
 	}
 	q := &lockedRead{r: r, bounds: boundsEpoch, ts: ts, span: span}
-	q.look = func(v *readPoint) (keys.Span, error) { return span.Intersect(v.desc.Span), nil }
+	q.look = func(v *readPoint) (keys.Span, error) {
+		return span.Intersect(v.desc.Span), r.dropped.checkKey(span.Start)
+	}
 	q.done = func(v *readPoint, err error) {
 		if err != nil {
 			done(nil, err)
@@ -326,7 +325,7 @@ func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts 
 		done(openReadPoint{v, new(sync.Once)}, nil)
 	}
 	if ts == 0 {
-		r.confirmLeadership(s.clock.Last(), q.resume)
+		r.confirmLeadership(nil, s.clock.Last(), nil, q.resume)
 		return
 	}
 	r.whenReadable(nil, ts, q.resume)

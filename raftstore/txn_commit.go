@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/footprint"
+	"github.com/locuskv/locus/raftstore/internal/keybudget"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
@@ -41,11 +42,6 @@ var errTryAgain = &api.RetryError{Reason: "the transaction has to take its locks
 func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 	if err := b.checkProtectionOf(a.req.GetTransact()); err != nil {
 		return nil, nil, err
-	}
-	if a.rider != nil {
-		for _, key := range a.own.Writes {
-			b.seal(key) // the commit waits for the next entry if this one has a write of the key (rule T33)
-		}
 	}
 	if err := b.mayCommit(a); err != nil {
 		a.outdated = err == errTryAgain
@@ -124,6 +120,9 @@ func (b *batch) mayCommit(a *try) error {
 	}
 	if err := b.mayCommitReserved(a); err != nil {
 		return err
+	}
+	if slices.ContainsFunc(a.own.Writes, b.overBudget) {
+		return keybudget.ErrExceeded
 	}
 	if slices.ContainsFunc(a.own.Writes, b.taken) {
 		if len(a.parts) > 0 {

@@ -95,7 +95,9 @@ func (r *Replica) transact(req *locuspb.Request, rider *Rider, size int, tl *tim
 		if isProcedure(req) || req.Idempotency != nil {
 			reply = a.concluded
 		}
-		r.seq.submit(&command{req: req, try: a, bytes: size, arrived: s.arrival(), timeline: tl, done: reply})
+		r.seq.submit(&command{
+			req: req, witness: req.Witness, try: a, bytes: size, arrived: s.arrival(), timeline: tl, done: reply,
+		})
 		return
 	}
 	t.reply = func(resp *locuspb.Response) {

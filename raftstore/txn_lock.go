@@ -37,6 +37,11 @@ func (b *batch) lock(q *locuspb.LockRequest) (*locuspb.Response, error) {
 	}
 	held := b.q.locks.Find(q.Id)
 	if held == nil {
+		// The write that ends the lock can't be refused. For a busy key, the coordinator drops its other locks at once.
+		if i := slices.IndexFunc(q.Writes, b.overBudget); i >= 0 {
+			answer.BusyKey = q.Writes[i]
+			return resp, nil
+		}
 		// It lets one turn of postponed writes go first, so that a series of transactions does not starve them. Behind a long
 		// backlog it would miss its coordinator's deadline at every attempt.
 		if slices.ContainsFunc(q.Writes, b.awaited) {

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 func getProposed(age byte, k string, mode locuspb.Reserve_Proposed) *locuspb.Request {
@@ -95,11 +96,12 @@ func TestT30ACommittedWriteIsNoConflict(t *testing.T) {
 					}
 					return &locuspb.CallResponse{}, tx.Put(c.Key, c.Argument, 0)
 				}
+				b.node(2).opts.Gate.Raise(version.SafeDefaults)
 				b.holdLogs(true)
 				calls := []*pending{b.node(2).send(participant, call("f", "p", "14")), b.at("p", call("f", "p", last))}
 				read := b.proposedRead(b.at("p", getProposed(1, "p", locuspb.Reserve_READ)), last)
 				b.holdLogs(false)
-				require.Equal(t, calls[0].ts(), calls[1].ts())
+				require.Equal(t, calls[0].ts()+1, calls[1].ts())
 				change(b)
 				b.must(b.commitAs(1, "a=1 p=16", read).err())
 			}

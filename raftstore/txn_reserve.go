@@ -45,7 +45,7 @@ func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*
 	ask := req.GetGet().Reserve
 	busy := ask.Always || s.contended.Has(key)
 	if !busy && !ask.IfWritten || req.Consistency.GetLevel() != locuspb.ConsistencyLevel_LINEARIZABLE {
-		r.read(req, o.Arrived, o.Timeline, done)
+		r.read(req, o, done)
 		return
 	}
 	txn, ok := txnOf(ask.Txn)
@@ -55,6 +55,7 @@ func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*
 	}
 	want := &reserve.Request{
 		Txn: txn, Shared: ask.Shared, Holding: len(ask.Held) > 0, Bytes: req.SizeVT(), Gone: o.Gone,
+		End: string(ask.End), Brief: ask.Brief,
 		Early: ask.Proposed == locuspb.Reserve_READ,
 		Wait:  time.Duration(min(max(ask.WaitMs, 0), maxReserveWait.Milliseconds())) * time.Millisecond,
 		Done:  func(turn reserve.Outcome, waited time.Duration) { r.answerTurn(req, turn, waited, o.Timeline, done) },
@@ -108,7 +109,7 @@ func (r *Replica) answerTurn(req *locuspb.Request, o reserve.Outcome, waited tim
 		}
 	}
 	tl.Enter(timeline.Queue)
-	r.read(req, 0, tl, answer)
+	r.read(req, RequestOptions{Timeline: tl}, answer)
 }
 
 // changeReservations executes a ReservationRequest.

@@ -194,7 +194,7 @@ func TestT21ReservationsEnd(t *testing.T) {
 	b, gone := newBank(t), make(chan struct{})
 	req := getForUpdate(1, "p")
 	req.RangeId, req.BoundsEpoch = uint64(participant), b.info(participant, 2).Descriptor.Epoch.Bounds
-	b.node(2).DoWhile(gone, req, 0, func(*locuspb.Response) {})
+	b.node(2).DoWith(req, RequestOptions{Gone: gone}, func(*locuspb.Response) {})
 	for i, end := range []func(){
 		func() { close(gone); b.tick(2) },
 		func() { b.tell(2, locuspb.ReservationRequest_RELEASE, "p") },

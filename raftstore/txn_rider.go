@@ -21,8 +21,7 @@ import (
 //
 //	locks in other ranges  ->  one entry: own writes, messages for the locks, and the task's end or the new progress
 //
-// All writes have the rider's cause, also those that reach other ranges (rule Y6). They never replace another write in
-// the same entry, whose change the trigger would then take for its own.
+// All writes have the rider's cause, also those that reach other ranges (rule Y6).
 //
 // Without it: the leaseholder fails after the commit and before the step, and the next one runs the procedure again.
 //

@@ -150,8 +150,8 @@ func (b *batch) unlock(m *locuspb.Unlock) *locuspb.Response {
 // Rule T6: A lock is held until the end of the entry that releases it.
 // Other commands in that entry are still blocked by it.
 //
-// Without it: a put that was waiting for the key joins the same entry. Only the last write to a key is kept (rule A5),
-// so no snapshot ever shows the transaction's write.
+// Without it: a put that was waiting for the key joins the same entry. A snapshot between the two writes finds the
+// put where it looks for the transaction's write (rule T12).
 //
 // Also enforced in txn_waitqueue.go (removeUnlocked).
 //

@@ -110,7 +110,7 @@ func trackRedis(r *activity.Registry) func(string, func()) (func(doors.Caller), 
 	}
 }
 
-// httpCounter is the httpdoor.Observer that counts the requests of each connection.
+// httpCounter is the httpdoor.Observer that counts connections and their requests.
 type httpCounter struct{}
 
 func (httpCounter) Request(ctx context.Context, by doors.Caller) {

@@ -21,6 +21,8 @@ func (n *node) openDoors(context.Context) error {
 		return nil
 	}
 	o := redisdoor.Options{Client: n.doorClient, Keyspace: n.o.RedisKeyspace, Version: n.o.Version, MaxBytes: n.o.memoryPlan().Frontend}
+	o.Connections, o.Evictions = n.limits.Connections, n.limits.Log
+	o.ClusterVersion = n.gate.Version
 	o.OnConnect = trackRedis(n.activity)
 	if n.creds.own != nil {
 		o.TLS = n.serverTLS

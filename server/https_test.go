@@ -19,7 +19,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/protocol/connlimit"
 	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/rpc"
 )
 
 // browser is an HTTP client with a certificate, or without one.
@@ -137,9 +139,10 @@ func TestStrangersHoldNoPlaces(t *testing.T) {
 	require.NoError(t, err)
 	l, err := simnet.Machine(t).Listen("127.0.0.1:0")
 	require.NoError(t, err)
-	s := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadHeaderTimeout: time.Minute}
+	admit := func(_ http.ResponseWriter, r *http.Request) { _ = httpCounter{}.Admit(r.Context(), nil) }
+	s := &http.Server{Handler: http.HandlerFunc(admit), ReadHeaderTimeout: time.Minute}
 	secure := secure(creds.own, s, l, testOptions(t, dir).Logger)
-	s.ConnState = (&strangers{max: 2}).observe
+	limitConnections(s, rpc.Limits{Connections: connlimit.New(4)})
 	go func() { _ = s.Serve(secure) }()
 	t.Cleanup(func() { _ = s.Close() })
 

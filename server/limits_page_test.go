@@ -31,6 +31,6 @@ func TestEverySharedLimitIsDocumented(t *testing.T) {
 			require.False(t, seen[u.Name], u.Name)
 			seen[u.Name] = true
 		}
-		require.Subset(t, seen, map[string]bool{"holds": true, "unfinished jobs": true, "HTTP watches": true, "Redis connections": true})
+		require.Subset(t, seen, map[string]bool{"holds": true, "unfinished jobs": true, "HTTP watches": true, "connections": true})
 	})
 }

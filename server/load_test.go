@@ -93,7 +93,7 @@ func TestRangesSplitByLoad(t *testing.T) {
 		for _, p := range first[1:] {
 			user, err := defaultLayout.Decode(p.Span.Start)
 			require.NoError(t, err)
-			require.Regexp(t, "^[0-9][0-9]$", string(user), "a key that was asked for")
+			require.Regexp(t, "^[0-9][0-9]?$", string(user), "a key that was asked for, or its beginning")
 		}
 		result, _, err := client.run(c.nodes()[0], defaultLayout, "rows", 0)
 		require.NoError(t, err)

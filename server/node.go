@@ -27,6 +27,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/frames"
+	"github.com/locuskv/locus/internal/protocol/unsent"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
@@ -113,6 +114,8 @@ type node struct {
 	subscribed *subscription.Service
 	tracker    *tracing.Tracker
 	alerts     alerts.Board
+	unsent     *unsent.Budget // of the answers of Batch streams
+	limits     rpc.Limits     // its Connections and Log serve all ports
 	speed      speed.Meter
 	eraser     raftstore.Eraser
 	activity   *activity.Registry
@@ -185,6 +188,7 @@ func start(ctx context.Context, o Options) (*node, error) {
 	}
 	n.Node = Node{httpSecure: o.exposesHTTP(), shutDown: n.stop, failed: make(chan struct{}), stopped: make(chan struct{})}
 	n.log = n.o.Logger
+	n.limitClients()
 	n.background, n.cancel = context.WithCancel(context.Background())
 	steps := []func(context.Context) error{
 		n.listen, n.openDirectory, n.openAuthority, n.listenForOldCluster, n.identify, n.assemble, n.openStore, n.startGossip, n.serve, n.startLoops, n.openDoors, n.serveHTTP,
@@ -301,13 +305,14 @@ func (n *node) serve(context.Context) error {
 	if n.creds.own != nil {
 		creds = tlsfiles.Credentials(n.serverTLS)
 	}
-	calls := callshare.New(authorize.ClaimantOf)
+	calls := callshare.New(authorize.ClaimantOf, n.limits.Connections.Each()/2)
 	n.alerts.Watch(calls.Usage)
 	n.activity = activity.New(n.ident.StoreID, n.cmap.Named)
 	n.wg.Go(func() { n.activity.Run(n.background) })
 	creds = n.activity.Credentials(n.frames.Credentials(creds))
 	n.grpc = grpc.NewServer(slices.Concat(
-		rpc.ServerOptions(creds), n.guard.Options(), activity.Options(), n.checker.Options(), calls.Options(),
+		n.limits.ServerOptions(creds),
+		n.guard.Options(), activity.Options(), n.checker.Options(), calls.Options(),
 	)...)
 	authpb.RegisterAuthServer(n.grpc, &authService{n: n})
 	locuspb.RegisterLocusServer(n.grpc, &locusService{Service: &n.fnService, n: n})

@@ -160,11 +160,9 @@ type Options struct {
 	CheckPeriod time.Duration
 	// TickInterval is the unit of Raft's timeouts: elections take 10 to 20 of it. Default 100 ms.
 	TickInterval time.Duration
-	// Reads says whether linearizable reads may rely on a lease ("lease", the default), which assumes that the rates
-	// of two machines' monotonic clocks differ by at most a twentieth and that none stands still while others run; or
-	// whether every one asks a quorum ("index"), which assumes nothing about clocks. The clock of a virtual machine
-	// may stand still while its host pauses, saves or migrates it: where that is done to running nodes, choose
-	// "index".
+	// Reads says how a leaseholder confirms a linearizable read. With "lease", the default, it asks no quorum if its lease
+	// is valid both by its own clock and by that of a caller on another machine. That assumes that the rates of running
+	// clocks differ by at most a twentieth. With "index" it always asks a quorum, and assumes nothing about clocks.
 	Reads string
 	// HeartbeatInterval is how often the node reports to the placement driver. Default 1 s.
 	HeartbeatInterval time.Duration

@@ -239,7 +239,11 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		})
 
 		simnet.Step(t, "a summary that does not fit into the job's record", func(t *testing.T) {
-			q := client.Query{Where: "n == 0", Select: []string{"n as " + strings.Repeat("a", jobhost.MaxJobWork-100)}}
+			const columns = 32 // whose names together nearly fill the job's record
+			q := client.Query{Where: "n == 0"}
+			for i := range columns {
+				q.Select = append(q.Select, fmt.Sprintf("n as %s%02d", strings.Repeat("a", jobhost.MaxJobWork/columns-16), i))
+			}
 			require.EqualValues(t, 1, succeeded(t)(db.QueryInto(ctx, numbers.All(), q, target, "long")).Visited)
 		})
 

@@ -79,7 +79,7 @@ func TestANodeOutlastsAStalledTurn(t *testing.T) {
 			key := append(slices.Clone(d.Span.Start), 'k')
 			op := &locuspb.Request_Write{Write: &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key}}}}
 			req := &locuspb.Request{RangeId: uint64(id), BoundsEpoch: d.Epoch.Bounds, Op: op}
-			n.store.Do(req, 0, func(*locuspb.Response) {
+			n.store.Do(req, func(*locuspb.Response) {
 				stack := string(debug.Stack())
 				ok := strings.Contains(stack, turnFrame) && strings.Contains(stack, handlerFrame)
 				caught <- ok

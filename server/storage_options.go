@@ -83,14 +83,23 @@ func (n *node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {
 		Compression:      engine.Compression(n.o.Compression),
 		DeferCompression: n.dir.Format() < version.Erasure,
 	}
+	o.Tuning.KeyBytes = n.keyBytes()
 	if o.Compression.Enabled() {
 		o.Tuning.TableBytes = min(cmp.Or(o.Tuning.TableBytes, 2<<20), plan.Table/4) // see engine.Tuning.TableBytes
-		o.Tuning.KeyBytes /= 2                                                      // a compaction holds its blocks twice
 		if o.DeferCompression && !n.dir.Fresh {
 			n.log.Warn("compression begins after \"locus upgrade finish\"", "compression", o.Compression)
 		}
 	}
 	return o
+}
+
+// keyBytes returns the size of the versions of one key for which the engine has memory.
+func (n *node) keyBytes() int64 {
+	bytes := 16 * n.o.memoryPlan().Table
+	if engine.Compression(n.o.Compression).Enabled() {
+		return bytes / 2 // a compaction holds its blocks twice
+	}
+	return bytes
 }
 
 // staggerOf returns a number from 0 to 4 that differs for consecutive hosts or ports. Replicas receive the same bytes, so
@@ -106,7 +115,7 @@ func staggerOf(address string) (stagger int) {
 // of them, if there is the memory for that.
 func engineTuning(capacity uint64, largestTable int64, stagger int) engine.Tuning {
 	const smallDisk, tables = 32 << 30, 16_000
-	t := engine.Tuning{CompactionRate: 64 << 20, KeyBytes: 16 * largestTable}
+	t := engine.Tuning{CompactionRate: 64 << 20}
 	if capacity < smallDisk { // a compaction must fit into the space that stays free
 		t.Level0Tables = 3 + stagger%3
 		return t

@@ -446,12 +446,13 @@ func TestADeadChangeKeepsItsValue(t *testing.T) {
 	})
 }
 
-// Only the trigger that asks for them is called for expired records, and only for those that its condition selects.
+// A trigger is called for the expired records that its condition selects. One that exists without them stays as it is.
 func TestATriggerForExpiries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		e := newEventsTest(t, 1)
-		asking := e.trigger("asking", client.Trigger{On: e.on.Prefix([]byte("a/k")), Run: "note", Where: `value != "x"`, Expiries: true})
+		asking := e.trigger("asking", client.Trigger{On: e.on.Prefix([]byte("a/k")), Run: "note", Where: `value != "x"`})
+		e.trigger("other", client.Trigger{On: e.on.Prefix([]byte("b/k")), Run: "note", NoExpiries: true})
 		other := e.trigger("other", client.Trigger{On: e.on.Prefix([]byte("b/k")), Run: "note"})
 		for _, r := range [][2]string{{"b/k", "1"}, {"a/k1", "x"}, {"a/k2", "2"}} {
 			_, err := e.on.Put(e.ctx, []byte(r[0]), []byte(r[1]), client.TTL(200*time.Millisecond))

@@ -140,6 +140,9 @@ func (o *owner) watch(ctx context.Context, at client.Position, existing bool) (*
 	if o.o.Expiries {
 		opts = append(opts, client.Expiries())
 	}
+	if o.o.NoExpiries {
+		opts = append(opts, client.NoExpiries())
+	}
 	if existing {
 		opts = append(opts, client.Existing())
 	}

@@ -33,8 +33,9 @@ type Options struct {
 	Where string
 	// Previous adds the value that a change has replaced.
 	Previous bool
-	// Expiries adds a delete for each expired record that is removed, as client.Expiries does.
-	Expiries bool
+	// A new sink gets a delete for each expired record that is removed, unless NoExpiries is set. Expiries adds them to a
+	// sink that has begun without them. See client.Expiries.
+	Expiries, NoExpiries bool
 	// Existing starts a new sink with the existing records. It has no effect on a sink that has begun.
 	Existing bool
 	// Resolved is the interval of resolved marks, at least 100 ms. 0: the receiver gets none.

@@ -315,7 +315,7 @@ func processesHandOver(s *story) {
 }
 
 func expiriesAreSent(s *story) {
-	s.start(Options{Expiries: true, Previous: true})
+	s.start(Options{Previous: true})
 	s.says("is sending")
 	_, err := s.ks.Put(s.Context(), []byte("a"), []byte("1"), client.TTL(100*time.Millisecond))
 	require.NoError(s, err)

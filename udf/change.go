@@ -24,7 +24,7 @@ type Change struct {
 	Truncated bool `json:"truncated,omitempty"`
 }
 
-// Expired reports whether the change is the removal of an expired record. Only a trigger that asks for expiries gets those.
+// Expired reports whether the change is the removal of an expired record.
 func (c *Change) Expired() bool { return c.Deleted && c.Expires != 0 }
 
 // AppendJSON appends the bytes that encoding/json gives for the change. It allocates only if dst has no room for them.

@@ -321,16 +321,17 @@ func (x *RecordCursor) GetTimestamp() uint64 {
 
 // ChangesResponse is a page: all changes of `span` above the request's `from`, up to `to`.
 type ChangesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"` // the first part of the request's span, or all of it
-	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
-	Changes       []*Change              `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`                                                                       // by timestamp and key; if `existing`, by key
-	Existing      bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"`                                                                    // the request was for the records as of `to`
-	Expiries      bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"`                                                                    // the request's `expiries` was understood; nodes of earlier releases ignore it
-	Next          *RecordCursor          `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`                                                                             // RECORDS: unset if the page is the last one of `span`
-	Types         map[string]string      `protobuf:"bytes,7,rep,name=types,proto3" json:"types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for `read_types`; only for a table, and from cluster version 16
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Span           *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"` // the first part of the request's span, or all of it
+	To             uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	Changes        []*Change              `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`                                                                       // by timestamp and key; if `existing`, by key
+	Existing       bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"`                                                                    // the request was for the records as of `to`
+	Expiries       bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"`                                                                    // the request's `expiries` was understood; nodes of earlier releases ignore it
+	Next           *RecordCursor          `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`                                                                             // RECORDS: unset if the page is the last one of `span`
+	Types          map[string]string      `protobuf:"bytes,7,rep,name=types,proto3" json:"types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for `read_types`; only for a table, and from cluster version 16
+	ClusterVersion uint32                 `protobuf:"varint,8,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`                                  // as far as the node knows; it decides the format of a watch's positions
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ChangesResponse) Reset() {
@@ -410,6 +411,13 @@ func (x *ChangesResponse) GetTypes() map[string]string {
 		return x.Types
 	}
 	return nil
+}
+
+func (x *ChangesResponse) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
 }
 
 type Change struct {
@@ -666,7 +674,7 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\aRECORDS\x10\x03\">\n" +
 	"\fRecordCursor\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xcb\x02\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xf4\x02\n" +
 	"\x0fChangesResponse\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12*\n" +
@@ -674,7 +682,8 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\bexisting\x18\x04 \x01(\bR\bexisting\x12\x1a\n" +
 	"\bexpiries\x18\x05 \x01(\bR\bexpiries\x12*\n" +
 	"\x04next\x18\x06 \x01(\v2\x16.locus.v1.RecordCursorR\x04next\x12:\n" +
-	"\x05types\x18\a \x03(\v2$.locus.v1.ChangesResponse.TypesEntryR\x05types\x1a8\n" +
+	"\x05types\x18\a \x03(\v2$.locus.v1.ChangesResponse.TypesEntryR\x05types\x12'\n" +
+	"\x0fcluster_version\x18\b \x01(\rR\x0eclusterVersion\x1a8\n" +
 	"\n" +
 	"TypesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

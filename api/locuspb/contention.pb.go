@@ -190,9 +190,12 @@ type Reserve struct {
 	// wait_ms is how long the get may wait for its turn. After that the response is `queued`.
 	WaitMs int64 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// held has at least one of the global keys that the run has reserved. Without any, it cannot be part of a cycle.
-	Held          [][]byte         `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
-	Proposed      Reserve_Proposed `protobuf:"varint,6,opt,name=proposed,proto3,enum=locus.v1.Reserve_Proposed" json:"proposed,omitempty"`
-	IfWritten     bool             `protobuf:"varint,7,opt,name=if_written,json=ifWritten,proto3" json:"if_written,omitempty"` // the leaseholder also reserves the key if a write of it is under way
+	Held      [][]byte         `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
+	Proposed  Reserve_Proposed `protobuf:"varint,6,opt,name=proposed,proto3,enum=locus.v1.Reserve_Proposed" json:"proposed,omitempty"`
+	IfWritten bool             `protobuf:"varint,7,opt,name=if_written,json=ifWritten,proto3" json:"if_written,omitempty"` // the leaseholder also reserves the key if a write of it is under way
+	// end extends the reservation to the span from the key to end, including keys without a record. Older nodes ignore it.
+	End           []byte `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"`
+	Brief         bool   `protobuf:"varint,9,opt,name=brief,proto3" json:"brief,omitempty"` // it stops writers for at most half of the time; the node sets this for a user who may not write the keys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -272,6 +275,20 @@ func (x *Reserve) GetProposed() Reserve_Proposed {
 func (x *Reserve) GetIfWritten() bool {
 	if x != nil {
 		return x.IfWritten
+	}
+	return false
+}
+
+func (x *Reserve) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *Reserve) GetBrief() bool {
+	if x != nil {
+		return x.Brief
 	}
 	return false
 }
@@ -594,7 +611,7 @@ const file_locus_v1_contention_proto_rawDesc = "" +
 	"\x03Txn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x04R\x03age\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\rR\x03run\"\x8b\x02\n" +
+	"\x03run\x18\x03 \x01(\rR\x03run\"\xb3\x02\n" +
 	"\aReserve\x12\x1f\n" +
 	"\x03txn\x18\x01 \x01(\v2\r.locus.v1.TxnR\x03txn\x12\x16\n" +
 	"\x06always\x18\x02 \x01(\bR\x06always\x12\x16\n" +
@@ -603,7 +620,9 @@ const file_locus_v1_contention_proto_rawDesc = "" +
 	"\x04held\x18\x05 \x03(\fR\x04held\x126\n" +
 	"\bproposed\x18\x06 \x01(\x0e2\x1a.locus.v1.Reserve.ProposedR\bproposed\x12\x1d\n" +
 	"\n" +
-	"if_written\x18\a \x01(\bR\tifWritten\"+\n" +
+	"if_written\x18\a \x01(\bR\tifWritten\x12\x10\n" +
+	"\x03end\x18\b \x01(\fR\x03end\x12\x14\n" +
+	"\x05brief\x18\t \x01(\bR\x05brief\"+\n" +
 	"\bProposed\x12\b\n" +
 	"\x04WAIT\x10\x00\x12\b\n" +
 	"\x04READ\x10\x01\x12\v\n" +

@@ -168,7 +168,7 @@ func (x Condition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Kind.Descriptor instead.
 func (Condition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{14, 0}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // OnFullDisk says what a range does with a request for exclusive locks while one of its disks is nearly full (rule A9).
@@ -218,13 +218,14 @@ func (x LockRequest_OnFullDisk) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockRequest_OnFullDisk.Descriptor instead.
 func (LockRequest_OnFullDisk) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31, 0}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33, 0}
 }
 
 type BatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Clock         uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
 	Requests      []*Request             `protobuf:"bytes,2,rep,name=requests,proto3" json:"requests,omitempty"`
+	CallerClock   *CallerClock           `protobuf:"bytes,3,opt,name=caller_clock,json=callerClock,proto3" json:"caller_clock,omitempty"` // without it, reads may have to ask a quorum
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,6 +274,119 @@ func (x *BatchRequest) GetRequests() []*Request {
 	return nil
 }
 
+func (x *BatchRequest) GetCallerClock() *CallerClock {
+	if x != nil {
+		return x.CallerClock
+	}
+	return nil
+}
+
+// CallerClock is the time of a stream's caller after it has invoked the requests of a frame (rule D15).
+type CallerClock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Machine       uint64                 `protobuf:"fixed64,1,opt,name=machine,proto3" json:"machine,omitempty"`    // a hash of the boot ID; 0: it is not known
+	Monotonic     int64                  `protobuf:"varint,2,opt,name=monotonic,proto3" json:"monotonic,omitempty"` // in nanoseconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerClock) Reset() {
+	*x = CallerClock{}
+	mi := &file_locus_v1_locus_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerClock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerClock) ProtoMessage() {}
+
+func (x *CallerClock) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerClock.ProtoReflect.Descriptor instead.
+func (*CallerClock) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CallerClock) GetMachine() uint64 {
+	if x != nil {
+		return x.Machine
+	}
+	return 0
+}
+
+func (x *CallerClock) GetMonotonic() int64 {
+	if x != nil {
+		return x.Monotonic
+	}
+	return 0
+}
+
+// Witness says when a request was sent, on the monotonic clock of the node that has received it (rule D15).
+type Witness struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	At            int64                  `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`       // by the node's own clock and by the caller's, the request was sent before this time
+	Since         int64                  `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"` // the caller's clock vouches only for leases that began after this time; 0: for none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Witness) Reset() {
+	*x = Witness{}
+	mi := &file_locus_v1_locus_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Witness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Witness) ProtoMessage() {}
+
+func (x *Witness) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Witness.ProtoReflect.Descriptor instead.
+func (*Witness) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Witness) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Witness) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
 type BatchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Clock         uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
@@ -283,7 +397,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[1]
+	mi := &file_locus_v1_locus_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -295,7 +409,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[1]
+	mi := &file_locus_v1_locus_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -308,7 +422,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{1}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BatchResponse) GetClock() uint64 {
@@ -341,7 +455,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_locus_v1_locus_proto_msgTypes[2]
+	mi := &file_locus_v1_locus_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +467,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[2]
+	mi := &file_locus_v1_locus_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +480,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{2}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Session) GetId() []byte {
@@ -415,7 +529,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_locus_v1_locus_proto_msgTypes[3]
+	mi := &file_locus_v1_locus_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +541,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[3]
+	mi := &file_locus_v1_locus_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +554,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{3}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Consistency) GetLevel() ConsistencyLevel {
@@ -480,6 +594,7 @@ type Request struct {
 	// not know the field.
 	Traceparent string       `protobuf:"bytes,9,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	Idempotency *Idempotency `protobuf:"bytes,27,opt,name=idempotency,proto3" json:"idempotency,omitempty"` // a client sends it only together with `keyed`
+	Witness     *Witness     `protobuf:"bytes,30,opt,name=witness,proto3" json:"witness,omitempty"`         // set by the node that receives the request; it must not pass to another request
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Request_Get
@@ -508,7 +623,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_locus_v1_locus_proto_msgTypes[4]
+	mi := &file_locus_v1_locus_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +635,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[4]
+	mi := &file_locus_v1_locus_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +648,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{4}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Request) GetId() uint64 {
@@ -602,6 +717,13 @@ func (x *Request) GetTraceparent() string {
 func (x *Request) GetIdempotency() *Idempotency {
 	if x != nil {
 		return x.Idempotency
+	}
+	return nil
+}
+
+func (x *Request) GetWitness() *Witness {
+	if x != nil {
+		return x.Witness
 	}
 	return nil
 }
@@ -923,7 +1045,7 @@ type Idempotency struct {
 
 func (x *Idempotency) Reset() {
 	*x = Idempotency{}
-	mi := &file_locus_v1_locus_proto_msgTypes[5]
+	mi := &file_locus_v1_locus_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1057,7 @@ func (x *Idempotency) String() string {
 func (*Idempotency) ProtoMessage() {}
 
 func (x *Idempotency) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[5]
+	mi := &file_locus_v1_locus_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1070,7 @@ func (x *Idempotency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Idempotency.ProtoReflect.Descriptor instead.
 func (*Idempotency) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{5}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Idempotency) GetId() []byte {
@@ -1006,7 +1128,7 @@ type ReleaseSessionsRequest struct {
 
 func (x *ReleaseSessionsRequest) Reset() {
 	*x = ReleaseSessionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[6]
+	mi := &file_locus_v1_locus_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1140,7 @@ func (x *ReleaseSessionsRequest) String() string {
 func (*ReleaseSessionsRequest) ProtoMessage() {}
 
 func (x *ReleaseSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[6]
+	mi := &file_locus_v1_locus_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1153,7 @@ func (x *ReleaseSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{6}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReleaseSessionsRequest) GetSessions() []*ReleasedSession {
@@ -1052,7 +1174,7 @@ type ReleasedSession struct {
 
 func (x *ReleasedSession) Reset() {
 	*x = ReleasedSession{}
-	mi := &file_locus_v1_locus_proto_msgTypes[7]
+	mi := &file_locus_v1_locus_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1186,7 @@ func (x *ReleasedSession) String() string {
 func (*ReleasedSession) ProtoMessage() {}
 
 func (x *ReleasedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[7]
+	mi := &file_locus_v1_locus_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1199,7 @@ func (x *ReleasedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedSession.ProtoReflect.Descriptor instead.
 func (*ReleasedSession) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReleasedSession) GetId() []byte {
@@ -1129,7 +1251,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_locus_v1_locus_proto_msgTypes[8]
+	mi := &file_locus_v1_locus_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1263,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[8]
+	mi := &file_locus_v1_locus_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1276,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Response) GetId() uint64 {
@@ -1393,16 +1515,17 @@ func (*Response_Reservation) isResponse_Result() {}
 
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`            // global key
-	Reserve       *Reserve               `protobuf:"bytes,2,opt,name=reserve,proto3" json:"reserve,omitempty"`    // for the reads of a transaction; older nodes ignore it
-	Validity      bool                   `protobuf:"varint,3,opt,name=validity,proto3" json:"validity,omitempty"` // a linearizable get also reports valid_until; older nodes ignore it
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                         // global key
+	Reserve       *Reserve               `protobuf:"bytes,2,opt,name=reserve,proto3" json:"reserve,omitempty"`                 // for the reads of a transaction; older nodes ignore it
+	Validity      bool                   `protobuf:"varint,3,opt,name=validity,proto3" json:"validity,omitempty"`              // a linearizable get also reports valid_until; older nodes ignore it
+	NoValue       bool                   `protobuf:"varint,4,opt,name=no_value,json=noValue,proto3" json:"no_value,omitempty"` // the response need not have the value; older nodes ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[9]
+	mi := &file_locus_v1_locus_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1537,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[9]
+	mi := &file_locus_v1_locus_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1550,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetRequest) GetKey() []byte {
@@ -1447,6 +1570,13 @@ func (x *GetRequest) GetReserve() *Reserve {
 func (x *GetRequest) GetValidity() bool {
 	if x != nil {
 		return x.Validity
+	}
+	return false
+}
+
+func (x *GetRequest) GetNoValue() bool {
+	if x != nil {
+		return x.NoValue
 	}
 	return false
 }
@@ -1472,7 +1602,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[10]
+	mi := &file_locus_v1_locus_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1614,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[10]
+	mi := &file_locus_v1_locus_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1627,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetResponse) GetFound() bool {
@@ -1576,7 +1706,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[11]
+	mi := &file_locus_v1_locus_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1718,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[11]
+	mi := &file_locus_v1_locus_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1731,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScanRequest) GetSpan() *Span {
@@ -1653,7 +1783,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[12]
+	mi := &file_locus_v1_locus_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1795,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[12]
+	mi := &file_locus_v1_locus_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +1808,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScanResponse) GetBatches() [][]byte {
@@ -1726,7 +1856,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_locus_v1_locus_proto_msgTypes[13]
+	mi := &file_locus_v1_locus_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1868,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[13]
+	mi := &file_locus_v1_locus_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1881,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1808,7 +1938,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_locus_v1_locus_proto_msgTypes[14]
+	mi := &file_locus_v1_locus_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1950,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[14]
+	mi := &file_locus_v1_locus_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1963,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -1887,7 +2017,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[15]
+	mi := &file_locus_v1_locus_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +2029,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[15]
+	mi := &file_locus_v1_locus_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +2042,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WriteRequest) GetMutations() []*Mutation {
@@ -1997,7 +2127,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[16]
+	mi := &file_locus_v1_locus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2139,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[16]
+	mi := &file_locus_v1_locus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2152,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{16}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WriteResponse) GetMore() bool {
@@ -2079,7 +2209,7 @@ type CallRequest struct {
 
 func (x *CallRequest) Reset() {
 	*x = CallRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[17]
+	mi := &file_locus_v1_locus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2221,7 @@ func (x *CallRequest) String() string {
 func (*CallRequest) ProtoMessage() {}
 
 func (x *CallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[17]
+	mi := &file_locus_v1_locus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2234,7 @@ func (x *CallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRequest.ProtoReflect.Descriptor instead.
 func (*CallRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{17}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CallRequest) GetFunction() string {
@@ -2207,7 +2337,7 @@ type CallResponse struct {
 
 func (x *CallResponse) Reset() {
 	*x = CallResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[18]
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2349,7 @@ func (x *CallResponse) String() string {
 func (*CallResponse) ProtoMessage() {}
 
 func (x *CallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[18]
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2362,7 @@ func (x *CallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResponse.ProtoReflect.Descriptor instead.
 func (*CallResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{18}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CallResponse) GetResult() []byte {
@@ -2303,7 +2433,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2445,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2458,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{19}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Effect) GetKeyspace() string {
@@ -2365,7 +2495,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2507,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2520,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SubscribeRequest) GetClock() uint64 {
@@ -2435,7 +2565,7 @@ type SubscribeResponse struct {
 
 func (x *SubscribeResponse) Reset() {
 	*x = SubscribeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2447,7 +2577,7 @@ func (x *SubscribeResponse) String() string {
 func (*SubscribeResponse) ProtoMessage() {}
 
 func (x *SubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2460,7 +2590,7 @@ func (x *SubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeResponse.ProtoReflect.Descriptor instead.
 func (*SubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SubscribeResponse) GetClock() uint64 {
@@ -2510,7 +2640,7 @@ type ClockRequest struct {
 
 func (x *ClockRequest) Reset() {
 	*x = ClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2652,7 @@ func (x *ClockRequest) String() string {
 func (*ClockRequest) ProtoMessage() {}
 
 func (x *ClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2665,7 @@ func (x *ClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockRequest.ProtoReflect.Descriptor instead.
 func (*ClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClockRequest) GetSpan() *Span {
@@ -2561,7 +2691,7 @@ type ClockResponse struct {
 
 func (x *ClockResponse) Reset() {
 	*x = ClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2703,7 @@ func (x *ClockResponse) String() string {
 func (*ClockResponse) ProtoMessage() {}
 
 func (x *ClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2716,7 @@ func (x *ClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockResponse.ProtoReflect.Descriptor instead.
 func (*ClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClockResponse) GetClock() uint64 {
@@ -2605,7 +2735,7 @@ type StoreClockRequest struct {
 
 func (x *StoreClockRequest) Reset() {
 	*x = StoreClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2747,7 @@ func (x *StoreClockRequest) String() string {
 func (*StoreClockRequest) ProtoMessage() {}
 
 func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2760,7 @@ func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockRequest.ProtoReflect.Descriptor instead.
 func (*StoreClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StoreClockRequest) GetKnown() []byte {
@@ -2653,7 +2783,7 @@ type StoreClockResponse struct {
 
 func (x *StoreClockResponse) Reset() {
 	*x = StoreClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +2795,7 @@ func (x *StoreClockResponse) String() string {
 func (*StoreClockResponse) ProtoMessage() {}
 
 func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +2808,7 @@ func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockResponse.ProtoReflect.Descriptor instead.
 func (*StoreClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StoreClockResponse) GetStoreId() uint64 {
@@ -2720,7 +2850,7 @@ type Coverage struct {
 
 func (x *Coverage) Reset() {
 	*x = Coverage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2862,7 @@ func (x *Coverage) String() string {
 func (*Coverage) ProtoMessage() {}
 
 func (x *Coverage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2875,7 @@ func (x *Coverage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coverage.ProtoReflect.Descriptor instead.
 func (*Coverage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Coverage) GetVoters() []uint64 {
@@ -2782,7 +2912,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2924,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2937,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransactRequest) GetMutations() []*Mutation {
@@ -2884,7 +3014,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3026,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3039,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Add) GetKey() []byte {
@@ -2937,7 +3067,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3079,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3092,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Outcome) GetResult() *CallResponse {
@@ -2995,7 +3125,7 @@ type Read struct {
 
 func (x *Read) Reset() {
 	*x = Read{}
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3137,7 @@ func (x *Read) String() string {
 func (*Read) ProtoMessage() {}
 
 func (x *Read) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3150,7 @@ func (x *Read) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Read.ProtoReflect.Descriptor instead.
 func (*Read) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Read) GetKey() []byte {
@@ -3074,7 +3204,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3086,7 +3216,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3099,7 +3229,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LockRequest) GetKey() []byte {
@@ -3217,7 +3347,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3229,7 +3359,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3242,7 +3372,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LockResponse) GetGranted() uint64 {
@@ -3319,7 +3449,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3461,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3474,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AdvanceRequest) GetKey() []byte {
@@ -3370,7 +3500,7 @@ type AdvanceResponse struct {
 
 func (x *AdvanceResponse) Reset() {
 	*x = AdvanceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3382,7 +3512,7 @@ func (x *AdvanceResponse) String() string {
 func (*AdvanceResponse) ProtoMessage() {}
 
 func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3395,7 +3525,7 @@ func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AdvanceResponse) GetStore() uint64 {
@@ -3433,7 +3563,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3575,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3588,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RunRequest) GetFunction() string {
@@ -3591,7 +3721,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3733,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3746,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RunResponse) GetClock() uint64 {
@@ -3741,7 +3871,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3883,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3896,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Plan) GetTimestamp() uint64 {
@@ -3832,7 +3962,7 @@ type PlannedRange struct {
 
 func (x *PlannedRange) Reset() {
 	*x = PlannedRange{}
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +3974,7 @@ func (x *PlannedRange) String() string {
 func (*PlannedRange) ProtoMessage() {}
 
 func (x *PlannedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +3987,7 @@ func (x *PlannedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRange.ProtoReflect.Descriptor instead.
 func (*PlannedRange) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PlannedRange) GetRangeId() uint64 {
@@ -3922,7 +4052,7 @@ type RangeAccount struct {
 
 func (x *RangeAccount) Reset() {
 	*x = RangeAccount{}
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +4064,7 @@ func (x *RangeAccount) String() string {
 func (*RangeAccount) ProtoMessage() {}
 
 func (x *RangeAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +4077,7 @@ func (x *RangeAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeAccount.ProtoReflect.Descriptor instead.
 func (*RangeAccount) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RangeAccount) GetRangeId() uint64 {
@@ -4040,7 +4170,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4052,7 +4182,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4065,7 +4195,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Progress) GetRangesDone() uint64 {
@@ -4117,7 +4247,7 @@ type RoutesRequest struct {
 
 func (x *RoutesRequest) Reset() {
 	*x = RoutesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4129,7 +4259,7 @@ func (x *RoutesRequest) String() string {
 func (*RoutesRequest) ProtoMessage() {}
 
 func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4142,7 +4272,7 @@ func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesRequest.ProtoReflect.Descriptor instead.
 func (*RoutesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RoutesRequest) GetSpan() *Span {
@@ -4200,7 +4330,7 @@ type RoutesResponse struct {
 
 func (x *RoutesResponse) Reset() {
 	*x = RoutesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4342,7 @@ func (x *RoutesResponse) String() string {
 func (*RoutesResponse) ProtoMessage() {}
 
 func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4355,7 @@ func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesResponse.ProtoReflect.Descriptor instead.
 func (*RoutesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RoutesResponse) GetRoutes() []*Route {
@@ -4272,7 +4402,7 @@ type LookupKeyspaceRequest struct {
 
 func (x *LookupKeyspaceRequest) Reset() {
 	*x = LookupKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4414,7 @@ func (x *LookupKeyspaceRequest) String() string {
 func (*LookupKeyspaceRequest) ProtoMessage() {}
 
 func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4427,7 @@ func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LookupKeyspaceRequest) GetName() string {
@@ -4317,7 +4447,7 @@ type LookupKeyspaceResponse struct {
 
 func (x *LookupKeyspaceResponse) Reset() {
 	*x = LookupKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4329,7 +4459,7 @@ func (x *LookupKeyspaceResponse) String() string {
 func (*LookupKeyspaceResponse) ProtoMessage() {}
 
 func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4342,7 +4472,7 @@ func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LookupKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -4389,7 +4519,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4531,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4544,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -4552,7 +4682,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4564,7 +4694,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4577,7 +4707,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -4604,7 +4734,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4746,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4759,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListKeyspacesRequest) GetSizes() bool {
@@ -4700,7 +4830,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4712,7 +4842,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4725,7 +4855,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -4769,7 +4899,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +4911,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +4924,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -4819,7 +4949,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +4961,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +4974,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 // RenameKeyspace names a restored keyspace, and can drop the one that has the name in the same step. It succeeds if the
@@ -4865,7 +4995,7 @@ type RenameKeyspaceRequest struct {
 
 func (x *RenameKeyspaceRequest) Reset() {
 	*x = RenameKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4877,7 +5007,7 @@ func (x *RenameKeyspaceRequest) String() string {
 func (*RenameKeyspaceRequest) ProtoMessage() {}
 
 func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4890,7 +5020,7 @@ func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RenameKeyspaceRequest) GetFrom() string {
@@ -4937,7 +5067,7 @@ type RenameKeyspaceResponse struct {
 
 func (x *RenameKeyspaceResponse) Reset() {
 	*x = RenameKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4949,7 +5079,7 @@ func (x *RenameKeyspaceResponse) String() string {
 func (*RenameKeyspaceResponse) ProtoMessage() {}
 
 func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4962,7 +5092,7 @@ func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RenameKeyspaceResponse) GetTogether() bool {
@@ -4991,7 +5121,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5003,7 +5133,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5016,7 +5146,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *HoldRequest) GetId() []byte {
@@ -5087,7 +5217,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5099,7 +5229,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5112,7 +5242,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Holder) GetOwner() string {
@@ -5142,7 +5272,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5154,7 +5284,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5167,7 +5297,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -5202,7 +5332,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5214,7 +5344,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5227,7 +5357,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
@@ -5252,7 +5382,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5264,7 +5394,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5277,7 +5407,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -5299,7 +5429,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5441,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5454,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Hold) GetId() []byte {
@@ -5412,7 +5542,7 @@ type AdvanceBackupRequest struct {
 
 func (x *AdvanceBackupRequest) Reset() {
 	*x = AdvanceBackupRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5554,7 @@ func (x *AdvanceBackupRequest) String() string {
 func (*AdvanceBackupRequest) ProtoMessage() {}
 
 func (x *AdvanceBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5567,7 @@ func (x *AdvanceBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceBackupRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceBackupRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AdvanceBackupRequest) GetName() string {
@@ -5490,7 +5620,7 @@ type AdvanceBackupResponse struct {
 
 func (x *AdvanceBackupResponse) Reset() {
 	*x = AdvanceBackupResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5502,7 +5632,7 @@ func (x *AdvanceBackupResponse) String() string {
 func (*AdvanceBackupResponse) ProtoMessage() {}
 
 func (x *AdvanceBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5515,7 +5645,7 @@ func (x *AdvanceBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceBackupResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceBackupResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 // BackupStatus is the position of a continuous backup.
@@ -5534,7 +5664,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5546,7 +5676,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5559,7 +5689,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BackupStatus) GetId() string {
@@ -5622,7 +5752,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5634,7 +5764,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5647,7 +5777,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -5682,7 +5812,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5694,7 +5824,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5707,7 +5837,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -5741,7 +5871,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5753,7 +5883,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5766,7 +5896,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -5791,7 +5921,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5803,7 +5933,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5816,7 +5946,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 type ListNodesRequest struct {
@@ -5827,7 +5957,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5839,7 +5969,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5852,7 +5982,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 type ListNodesResponse struct {
@@ -5865,7 +5995,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5877,7 +6007,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5890,7 +6020,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -5915,7 +6045,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5927,7 +6057,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5940,7 +6070,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 type StatusResponse struct {
@@ -5989,7 +6119,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6131,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6144,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -6273,7 +6403,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6285,7 +6415,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6298,7 +6428,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -6331,7 +6461,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6343,7 +6473,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6356,7 +6486,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SetRetentionRequest) GetMs() int64 {
@@ -6374,7 +6504,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6386,7 +6516,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6399,7 +6529,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 type AuditRequest struct {
@@ -6414,7 +6544,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6426,7 +6556,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6439,7 +6569,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AuditRequest) GetAction() string {
@@ -6478,7 +6608,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6490,7 +6620,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6503,7 +6633,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 type FinishUpgradeRequest struct {
@@ -6514,7 +6644,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6526,7 +6656,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6539,7 +6669,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 type FinishUpgradeResponse struct {
@@ -6551,7 +6681,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +6693,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +6706,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -6601,7 +6731,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6613,7 +6743,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6626,7 +6756,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -6684,7 +6814,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6696,7 +6826,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6709,7 +6839,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -6756,7 +6886,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6768,7 +6898,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6781,7 +6911,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -6802,7 +6932,7 @@ type RegisterModuleRequest struct {
 
 func (x *RegisterModuleRequest) Reset() {
 	*x = RegisterModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +6944,7 @@ func (x *RegisterModuleRequest) String() string {
 func (*RegisterModuleRequest) ProtoMessage() {}
 
 func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +6957,7 @@ func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RegisterModuleRequest) GetModule() []byte {
@@ -6861,7 +6991,7 @@ type RegisterModuleResponse struct {
 
 func (x *RegisterModuleResponse) Reset() {
 	*x = RegisterModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6873,7 +7003,7 @@ func (x *RegisterModuleResponse) String() string {
 func (*RegisterModuleResponse) ProtoMessage() {}
 
 func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6886,7 +7016,7 @@ func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RegisterModuleResponse) GetStage() string {
@@ -6927,7 +7057,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6939,7 +7069,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6952,7 +7082,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -7069,7 +7199,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7081,7 +7211,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7094,7 +7224,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -7113,7 +7243,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7125,7 +7255,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7138,7 +7268,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -7157,7 +7287,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7169,7 +7299,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7182,7 +7312,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -7201,7 +7331,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7213,7 +7343,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7226,7 +7356,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -7247,7 +7377,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7259,7 +7389,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7272,7 +7402,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -7306,7 +7436,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7448,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7461,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -7358,7 +7488,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7370,7 +7500,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7383,7 +7513,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -7409,7 +7539,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7421,7 +7551,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7434,7 +7564,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -7453,7 +7583,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[91]
+	mi := &file_locus_v1_locus_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7465,7 +7595,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[91]
+	mi := &file_locus_v1_locus_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7478,7 +7608,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{91}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -7498,7 +7628,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[92]
+	mi := &file_locus_v1_locus_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7640,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[92]
+	mi := &file_locus_v1_locus_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7653,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{92}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -7553,7 +7683,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[93]
+	mi := &file_locus_v1_locus_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7565,7 +7695,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[93]
+	mi := &file_locus_v1_locus_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7578,7 +7708,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{93}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -7619,7 +7749,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[94]
+	mi := &file_locus_v1_locus_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7631,7 +7761,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[94]
+	mi := &file_locus_v1_locus_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7644,7 +7774,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{94}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -7671,7 +7801,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[95]
+	mi := &file_locus_v1_locus_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7683,7 +7813,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[95]
+	mi := &file_locus_v1_locus_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7696,7 +7826,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{95}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -7737,7 +7867,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[96]
+	mi := &file_locus_v1_locus_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7749,7 +7879,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[96]
+	mi := &file_locus_v1_locus_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7762,7 +7892,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{96}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -7860,10 +7990,17 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x17locus/v1/activity.proto\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x16locus/v1/erasure.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x17locus/v1/activity.proto\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x16locus/v1/erasure.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"\x8d\x01\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
-	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
+	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\x128\n" +
+	"\fcaller_clock\x18\x03 \x01(\v2\x15.locus.v1.CallerClockR\vcallerClock\"E\n" +
+	"\vCallerClock\x12\x18\n" +
+	"\amachine\x18\x01 \x01(\x06R\amachine\x12\x1c\n" +
+	"\tmonotonic\x18\x02 \x01(\x03R\tmonotonic\"/\n" +
+	"\aWitness\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x03R\x05since\"W\n" +
 	"\rBatchResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x120\n" +
 	"\tresponses\x18\x02 \x03(\v2\x12.locus.v1.ResponseR\tresponses\"\x82\x01\n" +
@@ -7876,8 +8013,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xdd\n" +
-	"\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\x8a\v\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12!\n" +
@@ -7889,7 +8025,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vconsistency\x18\a \x01(\v2\x15.locus.v1.ConsistencyR\vconsistency\x12\x12\n" +
 	"\x04bulk\x18\b \x01(\bR\x04bulk\x12 \n" +
 	"\vtraceparent\x18\t \x01(\tR\vtraceparent\x127\n" +
-	"\vidempotency\x18\x1b \x01(\v2\x15.locus.v1.IdempotencyR\vidempotency\x12(\n" +
+	"\vidempotency\x18\x1b \x01(\v2\x15.locus.v1.IdempotencyR\vidempotency\x12+\n" +
+	"\awitness\x18\x1e \x01(\v2\x11.locus.v1.WitnessR\awitness\x12(\n" +
 	"\x03get\x18\n" +
 	" \x01(\v2\x14.locus.v1.GetRequestH\x00R\x03get\x12+\n" +
 	"\x04scan\x18\v \x01(\v2\x15.locus.v1.ScanRequestH\x00R\x04scan\x12.\n" +
@@ -7945,12 +8082,13 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\aadvance\x18\x16 \x01(\v2\x19.locus.v1.AdvanceResponseH\x00R\aadvance\x122\n" +
 	"\x06unlock\x18\x17 \x01(\v2\x18.locus.v1.UnlockResponseH\x00R\x06unlock\x12A\n" +
 	"\vreservation\x18\x18 \x01(\v2\x1d.locus.v1.ReservationResponseH\x00R\vreservationB\b\n" +
-	"\x06result\"g\n" +
+	"\x06result\"\x82\x01\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12+\n" +
 	"\areserve\x18\x02 \x01(\v2\x11.locus.v1.ReserveR\areserve\x12\x1a\n" +
-	"\bvalidity\x18\x03 \x01(\bR\bvalidity\"\xfb\x01\n" +
+	"\bvalidity\x18\x03 \x01(\bR\bvalidity\x12\x19\n" +
+	"\bno_value\x18\x04 \x01(\bR\anoValue\"\xfb\x01\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +
@@ -8597,417 +8735,421 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
 	(Condition_Kind)(0),              // 2: locus.v1.Condition.Kind
 	(LockRequest_OnFullDisk)(0),      // 3: locus.v1.LockRequest.OnFullDisk
 	(*BatchRequest)(nil),             // 4: locus.v1.BatchRequest
-	(*BatchResponse)(nil),            // 5: locus.v1.BatchResponse
-	(*Session)(nil),                  // 6: locus.v1.Session
-	(*Consistency)(nil),              // 7: locus.v1.Consistency
-	(*Request)(nil),                  // 8: locus.v1.Request
-	(*Idempotency)(nil),              // 9: locus.v1.Idempotency
-	(*ReleaseSessionsRequest)(nil),   // 10: locus.v1.ReleaseSessionsRequest
-	(*ReleasedSession)(nil),          // 11: locus.v1.ReleasedSession
-	(*Response)(nil),                 // 12: locus.v1.Response
-	(*GetRequest)(nil),               // 13: locus.v1.GetRequest
-	(*GetResponse)(nil),              // 14: locus.v1.GetResponse
-	(*ScanRequest)(nil),              // 15: locus.v1.ScanRequest
-	(*ScanResponse)(nil),             // 16: locus.v1.ScanResponse
-	(*Mutation)(nil),                 // 17: locus.v1.Mutation
-	(*Condition)(nil),                // 18: locus.v1.Condition
-	(*WriteRequest)(nil),             // 19: locus.v1.WriteRequest
-	(*WriteResponse)(nil),            // 20: locus.v1.WriteResponse
-	(*CallRequest)(nil),              // 21: locus.v1.CallRequest
-	(*CallResponse)(nil),             // 22: locus.v1.CallResponse
-	(*Effect)(nil),                   // 23: locus.v1.Effect
-	(*SubscribeRequest)(nil),         // 24: locus.v1.SubscribeRequest
-	(*SubscribeResponse)(nil),        // 25: locus.v1.SubscribeResponse
-	(*ClockRequest)(nil),             // 26: locus.v1.ClockRequest
-	(*ClockResponse)(nil),            // 27: locus.v1.ClockResponse
-	(*StoreClockRequest)(nil),        // 28: locus.v1.StoreClockRequest
-	(*StoreClockResponse)(nil),       // 29: locus.v1.StoreClockResponse
-	(*Coverage)(nil),                 // 30: locus.v1.Coverage
-	(*TransactRequest)(nil),          // 31: locus.v1.TransactRequest
-	(*Add)(nil),                      // 32: locus.v1.Add
-	(*Outcome)(nil),                  // 33: locus.v1.Outcome
-	(*Read)(nil),                     // 34: locus.v1.Read
-	(*LockRequest)(nil),              // 35: locus.v1.LockRequest
-	(*LockResponse)(nil),             // 36: locus.v1.LockResponse
-	(*AdvanceRequest)(nil),           // 37: locus.v1.AdvanceRequest
-	(*AdvanceResponse)(nil),          // 38: locus.v1.AdvanceResponse
-	(*RunRequest)(nil),               // 39: locus.v1.RunRequest
-	(*RunResponse)(nil),              // 40: locus.v1.RunResponse
-	(*Plan)(nil),                     // 41: locus.v1.Plan
-	(*PlannedRange)(nil),             // 42: locus.v1.PlannedRange
-	(*RangeAccount)(nil),             // 43: locus.v1.RangeAccount
-	(*Progress)(nil),                 // 44: locus.v1.Progress
-	(*RoutesRequest)(nil),            // 45: locus.v1.RoutesRequest
-	(*RoutesResponse)(nil),           // 46: locus.v1.RoutesResponse
-	(*LookupKeyspaceRequest)(nil),    // 47: locus.v1.LookupKeyspaceRequest
-	(*LookupKeyspaceResponse)(nil),   // 48: locus.v1.LookupKeyspaceResponse
-	(*CreateKeyspaceRequest)(nil),    // 49: locus.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 50: locus.v1.CreateKeyspaceResponse
-	(*ListKeyspacesRequest)(nil),     // 51: locus.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),    // 52: locus.v1.ListKeyspacesResponse
-	(*DropKeyspaceRequest)(nil),      // 53: locus.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 54: locus.v1.DropKeyspaceResponse
-	(*RenameKeyspaceRequest)(nil),    // 55: locus.v1.RenameKeyspaceRequest
-	(*RenameKeyspaceResponse)(nil),   // 56: locus.v1.RenameKeyspaceResponse
-	(*HoldRequest)(nil),              // 57: locus.v1.HoldRequest
-	(*Holder)(nil),                   // 58: locus.v1.Holder
-	(*HoldResponse)(nil),             // 59: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 60: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 61: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 62: locus.v1.Hold
-	(*AdvanceBackupRequest)(nil),     // 63: locus.v1.AdvanceBackupRequest
-	(*AdvanceBackupResponse)(nil),    // 64: locus.v1.AdvanceBackupResponse
-	(*BackupStatus)(nil),             // 65: locus.v1.BackupStatus
-	(*SplitRangeRequest)(nil),        // 66: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 67: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 68: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 69: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 70: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 71: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 72: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 73: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 74: locus.v1.Damage
-	(*SetRetentionRequest)(nil),      // 75: locus.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),     // 76: locus.v1.SetRetentionResponse
-	(*AuditRequest)(nil),             // 77: locus.v1.AuditRequest
-	(*AuditResponse)(nil),            // 78: locus.v1.AuditResponse
-	(*FinishUpgradeRequest)(nil),     // 79: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 80: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 81: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 82: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 83: locus.v1.RegisterFunctionResponse
-	(*RegisterModuleRequest)(nil),    // 84: locus.v1.RegisterModuleRequest
-	(*RegisterModuleResponse)(nil),   // 85: locus.v1.RegisterModuleResponse
-	(*FunctionInfo)(nil),             // 86: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 87: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 88: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 89: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 90: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 91: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 92: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 93: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 94: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 95: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 96: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 97: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 98: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 99: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 100: locus.v1.FunctionStats
-	nil,                              // 101: locus.v1.FunctionStats.ErrorsEntry
-	nil,                              // 102: locus.v1.FunctionStats.LeftHomeEntry
-	(*TaskRequest)(nil),              // 103: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 104: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 105: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 106: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 107: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 108: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 109: locus.v1.Error
-	(*TaskResponse)(nil),             // 110: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 111: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 112: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 113: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 114: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 115: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 116: locus.v1.Reserve
-	(*Span)(nil),                     // 117: locus.v1.Span
-	(*Origin)(nil),                   // 118: locus.v1.Origin
-	(*Message)(nil),                  // 119: locus.v1.Message
-	(*Txn)(nil),                      // 120: locus.v1.Txn
-	(*Route)(nil),                    // 121: locus.v1.Route
-	(*NodeInfo)(nil),                 // 122: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 123: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 124: locus.v1.GroupRule
-	(*LocalView)(nil),                // 125: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 126: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 127: locus.v1.FaultTolerance
-	(*Movement)(nil),                 // 128: locus.v1.Movement
-	(*StrictKeyspace)(nil),           // 129: locus.v1.StrictKeyspace
-	(*EraseResponse)(nil),            // 130: locus.v1.EraseResponse
-	(*QueryRowsRequest)(nil),         // 131: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 132: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 133: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 134: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 135: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 136: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 137: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 138: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 139: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 140: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 141: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 142: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 143: locus.v1.RepairRangeRequest
-	(*EraseRequest)(nil),             // 144: locus.v1.EraseRequest
-	(*FunctionLogRequest)(nil),       // 145: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 146: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 147: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 148: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 149: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 150: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 151: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 152: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 153: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 154: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 155: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 156: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 157: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 158: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 159: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 160: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 161: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 162: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 163: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 164: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 165: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 166: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 167: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 168: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 169: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 170: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 171: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 172: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 173: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 174: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 175: locus.v1.ApplyRecoveryResponse
+	(*CallerClock)(nil),              // 5: locus.v1.CallerClock
+	(*Witness)(nil),                  // 6: locus.v1.Witness
+	(*BatchResponse)(nil),            // 7: locus.v1.BatchResponse
+	(*Session)(nil),                  // 8: locus.v1.Session
+	(*Consistency)(nil),              // 9: locus.v1.Consistency
+	(*Request)(nil),                  // 10: locus.v1.Request
+	(*Idempotency)(nil),              // 11: locus.v1.Idempotency
+	(*ReleaseSessionsRequest)(nil),   // 12: locus.v1.ReleaseSessionsRequest
+	(*ReleasedSession)(nil),          // 13: locus.v1.ReleasedSession
+	(*Response)(nil),                 // 14: locus.v1.Response
+	(*GetRequest)(nil),               // 15: locus.v1.GetRequest
+	(*GetResponse)(nil),              // 16: locus.v1.GetResponse
+	(*ScanRequest)(nil),              // 17: locus.v1.ScanRequest
+	(*ScanResponse)(nil),             // 18: locus.v1.ScanResponse
+	(*Mutation)(nil),                 // 19: locus.v1.Mutation
+	(*Condition)(nil),                // 20: locus.v1.Condition
+	(*WriteRequest)(nil),             // 21: locus.v1.WriteRequest
+	(*WriteResponse)(nil),            // 22: locus.v1.WriteResponse
+	(*CallRequest)(nil),              // 23: locus.v1.CallRequest
+	(*CallResponse)(nil),             // 24: locus.v1.CallResponse
+	(*Effect)(nil),                   // 25: locus.v1.Effect
+	(*SubscribeRequest)(nil),         // 26: locus.v1.SubscribeRequest
+	(*SubscribeResponse)(nil),        // 27: locus.v1.SubscribeResponse
+	(*ClockRequest)(nil),             // 28: locus.v1.ClockRequest
+	(*ClockResponse)(nil),            // 29: locus.v1.ClockResponse
+	(*StoreClockRequest)(nil),        // 30: locus.v1.StoreClockRequest
+	(*StoreClockResponse)(nil),       // 31: locus.v1.StoreClockResponse
+	(*Coverage)(nil),                 // 32: locus.v1.Coverage
+	(*TransactRequest)(nil),          // 33: locus.v1.TransactRequest
+	(*Add)(nil),                      // 34: locus.v1.Add
+	(*Outcome)(nil),                  // 35: locus.v1.Outcome
+	(*Read)(nil),                     // 36: locus.v1.Read
+	(*LockRequest)(nil),              // 37: locus.v1.LockRequest
+	(*LockResponse)(nil),             // 38: locus.v1.LockResponse
+	(*AdvanceRequest)(nil),           // 39: locus.v1.AdvanceRequest
+	(*AdvanceResponse)(nil),          // 40: locus.v1.AdvanceResponse
+	(*RunRequest)(nil),               // 41: locus.v1.RunRequest
+	(*RunResponse)(nil),              // 42: locus.v1.RunResponse
+	(*Plan)(nil),                     // 43: locus.v1.Plan
+	(*PlannedRange)(nil),             // 44: locus.v1.PlannedRange
+	(*RangeAccount)(nil),             // 45: locus.v1.RangeAccount
+	(*Progress)(nil),                 // 46: locus.v1.Progress
+	(*RoutesRequest)(nil),            // 47: locus.v1.RoutesRequest
+	(*RoutesResponse)(nil),           // 48: locus.v1.RoutesResponse
+	(*LookupKeyspaceRequest)(nil),    // 49: locus.v1.LookupKeyspaceRequest
+	(*LookupKeyspaceResponse)(nil),   // 50: locus.v1.LookupKeyspaceResponse
+	(*CreateKeyspaceRequest)(nil),    // 51: locus.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 52: locus.v1.CreateKeyspaceResponse
+	(*ListKeyspacesRequest)(nil),     // 53: locus.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),    // 54: locus.v1.ListKeyspacesResponse
+	(*DropKeyspaceRequest)(nil),      // 55: locus.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 56: locus.v1.DropKeyspaceResponse
+	(*RenameKeyspaceRequest)(nil),    // 57: locus.v1.RenameKeyspaceRequest
+	(*RenameKeyspaceResponse)(nil),   // 58: locus.v1.RenameKeyspaceResponse
+	(*HoldRequest)(nil),              // 59: locus.v1.HoldRequest
+	(*Holder)(nil),                   // 60: locus.v1.Holder
+	(*HoldResponse)(nil),             // 61: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 62: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 63: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 64: locus.v1.Hold
+	(*AdvanceBackupRequest)(nil),     // 65: locus.v1.AdvanceBackupRequest
+	(*AdvanceBackupResponse)(nil),    // 66: locus.v1.AdvanceBackupResponse
+	(*BackupStatus)(nil),             // 67: locus.v1.BackupStatus
+	(*SplitRangeRequest)(nil),        // 68: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 69: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 70: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 71: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 72: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 73: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 74: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 75: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 76: locus.v1.Damage
+	(*SetRetentionRequest)(nil),      // 77: locus.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),     // 78: locus.v1.SetRetentionResponse
+	(*AuditRequest)(nil),             // 79: locus.v1.AuditRequest
+	(*AuditResponse)(nil),            // 80: locus.v1.AuditResponse
+	(*FinishUpgradeRequest)(nil),     // 81: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 82: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 83: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 84: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 85: locus.v1.RegisterFunctionResponse
+	(*RegisterModuleRequest)(nil),    // 86: locus.v1.RegisterModuleRequest
+	(*RegisterModuleResponse)(nil),   // 87: locus.v1.RegisterModuleResponse
+	(*FunctionInfo)(nil),             // 88: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 89: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 90: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 91: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 92: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 93: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 94: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 95: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 96: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 97: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 98: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 99: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 100: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 101: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 102: locus.v1.FunctionStats
+	nil,                              // 103: locus.v1.FunctionStats.ErrorsEntry
+	nil,                              // 104: locus.v1.FunctionStats.LeftHomeEntry
+	(*TaskRequest)(nil),              // 105: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 106: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 107: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 108: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 109: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 110: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 111: locus.v1.Error
+	(*TaskResponse)(nil),             // 112: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 113: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 114: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 115: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 116: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 117: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 118: locus.v1.Reserve
+	(*Span)(nil),                     // 119: locus.v1.Span
+	(*Origin)(nil),                   // 120: locus.v1.Origin
+	(*Message)(nil),                  // 121: locus.v1.Message
+	(*Txn)(nil),                      // 122: locus.v1.Txn
+	(*Route)(nil),                    // 123: locus.v1.Route
+	(*NodeInfo)(nil),                 // 124: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 125: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 126: locus.v1.GroupRule
+	(*LocalView)(nil),                // 127: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 128: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 129: locus.v1.FaultTolerance
+	(*Movement)(nil),                 // 130: locus.v1.Movement
+	(*StrictKeyspace)(nil),           // 131: locus.v1.StrictKeyspace
+	(*EraseResponse)(nil),            // 132: locus.v1.EraseResponse
+	(*QueryRowsRequest)(nil),         // 133: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 134: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 135: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 136: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 137: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 138: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 139: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 140: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 141: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 142: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 143: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 144: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 145: locus.v1.RepairRangeRequest
+	(*EraseRequest)(nil),             // 146: locus.v1.EraseRequest
+	(*FunctionLogRequest)(nil),       // 147: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 148: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 149: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 150: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 151: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 152: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 153: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 154: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 155: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 156: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 157: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 158: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 159: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 160: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 161: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 162: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 163: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 164: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 165: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 166: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 167: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 168: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 169: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 170: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 171: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 172: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 173: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 174: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 175: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 176: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 177: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
-	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
-	12,  // 1: locus.v1.BatchResponse.responses:type_name -> locus.v1.Response
-	0,   // 2: locus.v1.Consistency.level:type_name -> locus.v1.ConsistencyLevel
-	6,   // 3: locus.v1.Request.session:type_name -> locus.v1.Session
-	7,   // 4: locus.v1.Request.consistency:type_name -> locus.v1.Consistency
-	9,   // 5: locus.v1.Request.idempotency:type_name -> locus.v1.Idempotency
-	13,  // 6: locus.v1.Request.get:type_name -> locus.v1.GetRequest
-	15,  // 7: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
-	19,  // 8: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
-	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
-	26,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
-	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	103, // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	104, // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	105, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	106, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
-	31,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
-	35,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
-	37,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	107, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	108, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
-	31,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
-	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
-	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
-	31,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
-	11,  // 25: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	109, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
-	14,  // 27: locus.v1.Response.get:type_name -> locus.v1.GetResponse
-	16,  // 28: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
-	20,  // 29: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
-	22,  // 30: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	27,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	110, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	111, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	112, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	113, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	36,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
-	38,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	114, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	115, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	116, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	117, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
-	2,   // 42: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
-	17,  // 43: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
-	18,  // 44: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	117, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
-	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	118, // 48: locus.v1.CallRequest.origin:type_name -> locus.v1.Origin
-	17,  // 49: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	23,  // 50: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
-	17,  // 51: locus.v1.Effect.write:type_name -> locus.v1.Mutation
-	119, // 52: locus.v1.Effect.message:type_name -> locus.v1.Message
-	21,  // 53: locus.v1.SubscribeRequest.call:type_name -> locus.v1.CallRequest
-	22,  // 54: locus.v1.SubscribeResponse.result:type_name -> locus.v1.CallResponse
-	109, // 55: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
-	117, // 56: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	30,  // 57: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	117, // 58: locus.v1.Coverage.spans:type_name -> locus.v1.Span
-	17,  // 59: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	18,  // 60: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	34,  // 61: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	21,  // 62: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	120, // 63: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
-	32,  // 64: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
-	33,  // 65: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	119, // 66: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
-	22,  // 67: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	109, // 68: locus.v1.Outcome.error:type_name -> locus.v1.Error
-	18,  // 69: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	34,  // 70: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	120, // 71: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
-	3,   // 72: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
-	14,  // 73: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	14,  // 74: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	109, // 75: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
-	1,   // 76: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	117, // 77: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	44,  // 78: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	109, // 79: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	117, // 80: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	117, // 81: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	41,  // 82: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	43,  // 83: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	42,  // 84: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	117, // 85: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	117, // 86: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	121, // 87: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	122, // 88: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	123, // 89: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	124, // 90: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	123, // 91: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	123, // 92: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	125, // 93: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	55,  // 94: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
-	58,  // 95: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
-	58,  // 96: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
-	58,  // 97: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
-	122, // 98: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	125, // 99: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	81,  // 100: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	123, // 101: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	125, // 102: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	81,  // 103: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	126, // 104: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	74,  // 105: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	127, // 106: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	65,  // 107: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
-	128, // 108: locus.v1.StatusResponse.movement:type_name -> locus.v1.Movement
-	129, // 109: locus.v1.StatusResponse.strict:type_name -> locus.v1.StrictKeyspace
-	123, // 110: locus.v1.StatusResponse.system_rules:type_name -> locus.v1.Keyspace
-	130, // 111: locus.v1.StatusResponse.erasure:type_name -> locus.v1.EraseResponse
-	126, // 112: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	86,  // 113: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	86,  // 114: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	86,  // 115: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	86,  // 116: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	86,  // 117: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	86,  // 118: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	86,  // 119: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	97,  // 120: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	100, // 121: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	101, // 122: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	102, // 123: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
-	4,   // 124: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	39,  // 125: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	131, // 126: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	24,  // 127: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
-	45,  // 128: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	28,  // 129: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	47,  // 130: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	49,  // 131: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	51,  // 132: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	53,  // 133: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	55,  // 134: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	132, // 135: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	57,  // 136: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	60,  // 137: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	63,  // 138: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
-	133, // 139: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	134, // 140: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	66,  // 141: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	135, // 142: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	68,  // 143: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	70,  // 144: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	72,  // 145: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	136, // 146: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	137, // 147: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	138, // 148: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	139, // 149: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	140, // 150: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	141, // 151: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	142, // 152: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	143, // 153: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	79,  // 154: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	75,  // 155: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
-	144, // 156: locus.v1.Locus.Erase:input_type -> locus.v1.EraseRequest
-	77,  // 157: locus.v1.Locus.Audit:input_type -> locus.v1.AuditRequest
-	82,  // 158: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	84,  // 159: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	87,  // 160: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	91,  // 161: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	93,  // 162: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	95,  // 163: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	98,  // 164: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	145, // 165: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	89,  // 166: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	146, // 167: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	147, // 168: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	148, // 169: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	149, // 170: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	150, // 171: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	151, // 172: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	152, // 173: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	153, // 174: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 175: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	40,  // 176: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	154, // 177: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	25,  // 178: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
-	46,  // 179: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	29,  // 180: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	48,  // 181: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	50,  // 182: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	52,  // 183: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	54,  // 184: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	56,  // 185: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	155, // 186: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	59,  // 187: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	61,  // 188: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	64,  // 189: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
-	156, // 190: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	157, // 191: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	67,  // 192: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	158, // 193: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	69,  // 194: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	71,  // 195: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	73,  // 196: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	159, // 197: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	160, // 198: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	161, // 199: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	162, // 200: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	163, // 201: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	164, // 202: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	165, // 203: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	166, // 204: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	80,  // 205: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	76,  // 206: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
-	130, // 207: locus.v1.Locus.Erase:output_type -> locus.v1.EraseResponse
-	78,  // 208: locus.v1.Locus.Audit:output_type -> locus.v1.AuditResponse
-	83,  // 209: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	85,  // 210: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	88,  // 211: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	92,  // 212: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	94,  // 213: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	96,  // 214: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	99,  // 215: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	167, // 216: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	90,  // 217: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	168, // 218: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	169, // 219: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	170, // 220: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	171, // 221: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	172, // 222: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	173, // 223: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	174, // 224: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	175, // 225: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	175, // [175:226] is the sub-list for method output_type
-	124, // [124:175] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	10,  // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
+	5,   // 1: locus.v1.BatchRequest.caller_clock:type_name -> locus.v1.CallerClock
+	14,  // 2: locus.v1.BatchResponse.responses:type_name -> locus.v1.Response
+	0,   // 3: locus.v1.Consistency.level:type_name -> locus.v1.ConsistencyLevel
+	8,   // 4: locus.v1.Request.session:type_name -> locus.v1.Session
+	9,   // 5: locus.v1.Request.consistency:type_name -> locus.v1.Consistency
+	11,  // 6: locus.v1.Request.idempotency:type_name -> locus.v1.Idempotency
+	6,   // 7: locus.v1.Request.witness:type_name -> locus.v1.Witness
+	15,  // 8: locus.v1.Request.get:type_name -> locus.v1.GetRequest
+	17,  // 9: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
+	21,  // 10: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
+	23,  // 11: locus.v1.Request.call:type_name -> locus.v1.CallRequest
+	28,  // 12: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
+	12,  // 13: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
+	105, // 14: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	106, // 15: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	107, // 16: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	108, // 17: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	33,  // 18: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
+	37,  // 19: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
+	39,  // 20: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
+	109, // 21: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	110, // 22: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	33,  // 23: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
+	23,  // 24: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
+	10,  // 25: locus.v1.Request.keyed:type_name -> locus.v1.Request
+	33,  // 26: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
+	13,  // 27: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
+	111, // 28: locus.v1.Response.error:type_name -> locus.v1.Error
+	16,  // 29: locus.v1.Response.get:type_name -> locus.v1.GetResponse
+	18,  // 30: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
+	22,  // 31: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
+	24,  // 32: locus.v1.Response.call:type_name -> locus.v1.CallResponse
+	29,  // 33: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	112, // 34: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	113, // 35: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	114, // 36: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	115, // 37: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	38,  // 38: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
+	40,  // 39: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
+	116, // 40: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	117, // 41: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	118, // 42: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	119, // 43: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	2,   // 44: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
+	19,  // 45: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
+	20,  // 46: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
+	119, // 47: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	19,  // 48: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
+	1,   // 49: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	120, // 50: locus.v1.CallRequest.origin:type_name -> locus.v1.Origin
+	19,  // 51: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	25,  // 52: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
+	19,  // 53: locus.v1.Effect.write:type_name -> locus.v1.Mutation
+	121, // 54: locus.v1.Effect.message:type_name -> locus.v1.Message
+	23,  // 55: locus.v1.SubscribeRequest.call:type_name -> locus.v1.CallRequest
+	24,  // 56: locus.v1.SubscribeResponse.result:type_name -> locus.v1.CallResponse
+	111, // 57: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
+	119, // 58: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	32,  // 59: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
+	119, // 60: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	19,  // 61: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	20,  // 62: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	36,  // 63: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	23,  // 64: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	122, // 65: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	34,  // 66: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
+	35,  // 67: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
+	121, // 68: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	24,  // 69: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
+	111, // 70: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	20,  // 71: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	36,  // 72: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	122, // 73: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	3,   // 74: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
+	16,  // 75: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	16,  // 76: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
+	111, // 77: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	1,   // 78: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	119, // 79: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	46,  // 80: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	111, // 81: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	119, // 82: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	119, // 83: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	43,  // 84: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	45,  // 85: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	44,  // 86: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	119, // 87: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	119, // 88: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	123, // 89: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	124, // 90: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	125, // 91: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	126, // 92: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	125, // 93: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	125, // 94: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	127, // 95: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	57,  // 96: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
+	60,  // 97: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
+	60,  // 98: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
+	60,  // 99: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
+	124, // 100: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	127, // 101: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	83,  // 102: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	125, // 103: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	127, // 104: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	83,  // 105: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	128, // 106: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	76,  // 107: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	129, // 108: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	67,  // 109: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
+	130, // 110: locus.v1.StatusResponse.movement:type_name -> locus.v1.Movement
+	131, // 111: locus.v1.StatusResponse.strict:type_name -> locus.v1.StrictKeyspace
+	125, // 112: locus.v1.StatusResponse.system_rules:type_name -> locus.v1.Keyspace
+	132, // 113: locus.v1.StatusResponse.erasure:type_name -> locus.v1.EraseResponse
+	128, // 114: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	88,  // 115: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	88,  // 116: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	88,  // 117: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	88,  // 118: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	88,  // 119: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	88,  // 120: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	88,  // 121: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	99,  // 122: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	102, // 123: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	103, // 124: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	104, // 125: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
+	4,   // 126: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	41,  // 127: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	133, // 128: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	26,  // 129: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
+	47,  // 130: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	30,  // 131: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	49,  // 132: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	51,  // 133: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	53,  // 134: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	55,  // 135: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	57,  // 136: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	134, // 137: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	59,  // 138: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	62,  // 139: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	65,  // 140: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
+	135, // 141: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	136, // 142: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	68,  // 143: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	137, // 144: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	70,  // 145: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	72,  // 146: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	74,  // 147: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	138, // 148: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	139, // 149: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	140, // 150: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	141, // 151: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	142, // 152: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	143, // 153: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	144, // 154: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	145, // 155: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	81,  // 156: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	77,  // 157: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
+	146, // 158: locus.v1.Locus.Erase:input_type -> locus.v1.EraseRequest
+	79,  // 159: locus.v1.Locus.Audit:input_type -> locus.v1.AuditRequest
+	84,  // 160: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	86,  // 161: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	89,  // 162: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	93,  // 163: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	95,  // 164: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	97,  // 165: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	100, // 166: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	147, // 167: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	91,  // 168: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	148, // 169: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	149, // 170: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	150, // 171: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	151, // 172: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	152, // 173: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	153, // 174: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	154, // 175: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	155, // 176: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	7,   // 177: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	42,  // 178: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	156, // 179: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	27,  // 180: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
+	48,  // 181: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	31,  // 182: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	50,  // 183: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	52,  // 184: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	54,  // 185: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	56,  // 186: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	58,  // 187: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	157, // 188: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	61,  // 189: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	63,  // 190: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	66,  // 191: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	158, // 192: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	159, // 193: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	69,  // 194: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	160, // 195: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	71,  // 196: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	73,  // 197: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	75,  // 198: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	161, // 199: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	162, // 200: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	163, // 201: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	164, // 202: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	165, // 203: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	166, // 204: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	167, // 205: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	168, // 206: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	82,  // 207: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	78,  // 208: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
+	132, // 209: locus.v1.Locus.Erase:output_type -> locus.v1.EraseResponse
+	80,  // 210: locus.v1.Locus.Audit:output_type -> locus.v1.AuditResponse
+	85,  // 211: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	87,  // 212: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	90,  // 213: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	94,  // 214: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	96,  // 215: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	98,  // 216: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	101, // 217: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	169, // 218: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	92,  // 219: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	170, // 220: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	171, // 221: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	172, // 222: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	173, // 223: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	174, // 224: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	175, // 225: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	176, // 226: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	177, // 227: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	177, // [177:228] is the sub-list for method output_type
+	126, // [126:177] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -9029,7 +9171,7 @@ func file_locus_v1_locus_proto_init() {
 	file_locus_v1_sinks_proto_init()
 	file_locus_v1_tasks_proto_init()
 	file_locus_v1_types_proto_init()
-	file_locus_v1_locus_proto_msgTypes[4].OneofWrappers = []any{
+	file_locus_v1_locus_proto_msgTypes[6].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Scan)(nil),
 		(*Request_Write)(nil),
@@ -9050,7 +9192,7 @@ func file_locus_v1_locus_proto_init() {
 		(*Request_Keyed)(nil),
 		(*Request_TransactSends)(nil),
 	}
-	file_locus_v1_locus_proto_msgTypes[8].OneofWrappers = []any{
+	file_locus_v1_locus_proto_msgTypes[10].OneofWrappers = []any{
 		(*Response_Get)(nil),
 		(*Response_Scan)(nil),
 		(*Response_Write)(nil),
@@ -9065,17 +9207,17 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Unlock)(nil),
 		(*Response_Reservation)(nil),
 	}
-	file_locus_v1_locus_proto_msgTypes[16].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[49].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[53].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[58].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[18].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[51].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[55].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   99,
+			NumMessages:   101,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

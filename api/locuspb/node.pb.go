@@ -416,8 +416,9 @@ type ClockProbe struct {
 	// request.
 	Wall int64 `protobuf:"varint,3,opt,name=wall,proto3" json:"wall,omitempty"`
 	// Requests and responses also carry the health of their sender.
-	Pressure      float64 `protobuf:"fixed64,4,opt,name=pressure,proto3" json:"pressure,omitempty"` // see NodeInfo.pressure
-	Stalled       bool    `protobuf:"varint,5,opt,name=stalled,proto3" json:"stalled,omitempty"`    // its disk or engine makes no progress, so it should get no lease
+	Pressure      float64      `protobuf:"fixed64,4,opt,name=pressure,proto3" json:"pressure,omitempty"` // see NodeInfo.pressure
+	Stalled       bool         `protobuf:"varint,5,opt,name=stalled,proto3" json:"stalled,omitempty"`    // its disk or engine makes no progress, so it should get no lease
+	Clock         *CallerClock `protobuf:"bytes,6,opt,name=clock,proto3" json:"clock,omitempty"`         // of the sender of a response; from cluster version 22
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +486,13 @@ func (x *ClockProbe) GetStalled() bool {
 		return x.Stalled
 	}
 	return false
+}
+
+func (x *ClockProbe) GetClock() *CallerClock {
+	if x != nil {
+		return x.Clock
+	}
+	return nil
 }
 
 type RaftAck struct {
@@ -3675,14 +3683,15 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\rcounted_bytes\x18\x04 \x01(\x04R\fcountedBytes\x12'\n" +
 	"\x0fcounted_records\x18\x05 \x01(\x04R\x0ecountedRecords\x12'\n" +
 	"\x0fcounted_entries\x18\x06 \x01(\x04R\x0ecountedEntries\x12\x14\n" +
-	"\x05stale\x18\a \x01(\x04R\x05stale\"\x8e\x01\n" +
+	"\x05stale\x18\a \x01(\x04R\x05stale\"\xbb\x01\n" +
 	"\n" +
 	"ClockProbe\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05asked\x18\x02 \x01(\x03R\x05asked\x12\x12\n" +
 	"\x04wall\x18\x03 \x01(\x03R\x04wall\x12\x1a\n" +
 	"\bpressure\x18\x04 \x01(\x01R\bpressure\x12\x18\n" +
-	"\astalled\x18\x05 \x01(\bR\astalled\"\t\n" +
+	"\astalled\x18\x05 \x01(\bR\astalled\x12+\n" +
+	"\x05clock\x18\x06 \x01(\v2\x15.locus.v1.CallerClockR\x05clock\"\t\n" +
 	"\aRaftAck\"\x91\x01\n" +
 	"\rSnapshotChunk\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x18.locus.v1.SnapshotHeaderR\x06header\x12\x12\n" +
@@ -4034,150 +4043,152 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*FunctionStateRequest)(nil),    // 46: locus.v1.FunctionStateRequest
 	(*FunctionStateResponse)(nil),   // 47: locus.v1.FunctionStateResponse
 	(*Span)(nil),                    // 48: locus.v1.Span
-	(*RangeDescriptor)(nil),         // 49: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                // 50: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),          // 51: locus.v1.ClusterVersion
-	(*MapPosition)(nil),             // 52: locus.v1.MapPosition
-	(*StoreErasure)(nil),            // 53: locus.v1.StoreErasure
-	(*Error)(nil),                   // 54: locus.v1.Error
-	(*Route)(nil),                   // 55: locus.v1.Route
-	(*Keyspace)(nil),                // 56: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 57: locus.v1.FunctionInfo
-	(*Erasure)(nil),                 // 58: locus.v1.Erasure
-	(*MapPage)(nil),                 // 59: locus.v1.MapPage
-	(Codec)(0),                      // 60: locus.v1.Codec
-	(*Part)(nil),                    // 61: locus.v1.Part
-	(*LostOutputs)(nil),             // 62: locus.v1.LostOutputs
-	(*Output)(nil),                  // 63: locus.v1.Output
-	(*FunctionLogRequest)(nil),      // 64: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 65: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 66: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 67: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 68: locus.v1.JobOrder
-	(*ReadOutputRequest)(nil),       // 69: locus.v1.ReadOutputRequest
-	(*KeepOutputsRequest)(nil),      // 70: locus.v1.KeepOutputsRequest
-	(*DigestRangeRequest)(nil),      // 71: locus.v1.DigestRangeRequest
-	(*RangeLocksRequest)(nil),       // 72: locus.v1.RangeLocksRequest
-	(*SurveyStoreRequest)(nil),      // 73: locus.v1.SurveyStoreRequest
-	(*RecoverStoreRequest)(nil),     // 74: locus.v1.RecoverStoreRequest
-	(*HistoryRequest)(nil),          // 75: locus.v1.HistoryRequest
-	(*JobReport)(nil),               // 76: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 77: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 78: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 79: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 80: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 81: locus.v1.SurveyStoreResponse
-	(*SurveyPart)(nil),              // 82: locus.v1.SurveyPart
-	(*RecoverStoreResponse)(nil),    // 83: locus.v1.RecoverStoreResponse
-	(*HistoryResponse)(nil),         // 84: locus.v1.HistoryResponse
+	(*CallerClock)(nil),             // 49: locus.v1.CallerClock
+	(*RangeDescriptor)(nil),         // 50: locus.v1.RangeDescriptor
+	(*NodeInfo)(nil),                // 51: locus.v1.NodeInfo
+	(*ClusterVersion)(nil),          // 52: locus.v1.ClusterVersion
+	(*MapPosition)(nil),             // 53: locus.v1.MapPosition
+	(*StoreErasure)(nil),            // 54: locus.v1.StoreErasure
+	(*Error)(nil),                   // 55: locus.v1.Error
+	(*Route)(nil),                   // 56: locus.v1.Route
+	(*Keyspace)(nil),                // 57: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 58: locus.v1.FunctionInfo
+	(*Erasure)(nil),                 // 59: locus.v1.Erasure
+	(*MapPage)(nil),                 // 60: locus.v1.MapPage
+	(Codec)(0),                      // 61: locus.v1.Codec
+	(*Part)(nil),                    // 62: locus.v1.Part
+	(*LostOutputs)(nil),             // 63: locus.v1.LostOutputs
+	(*Output)(nil),                  // 64: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 65: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 66: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 67: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 68: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 69: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 70: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 71: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 72: locus.v1.DigestRangeRequest
+	(*RangeLocksRequest)(nil),       // 73: locus.v1.RangeLocksRequest
+	(*SurveyStoreRequest)(nil),      // 74: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 75: locus.v1.RecoverStoreRequest
+	(*HistoryRequest)(nil),          // 76: locus.v1.HistoryRequest
+	(*JobReport)(nil),               // 77: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 78: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 79: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 80: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 81: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 82: locus.v1.SurveyStoreResponse
+	(*SurveyPart)(nil),              // 83: locus.v1.SurveyPart
+	(*RecoverStoreResponse)(nil),    // 84: locus.v1.RecoverStoreResponse
+	(*HistoryResponse)(nil),         // 85: locus.v1.HistoryResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
 	48, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
 	3,  // 2: locus.v1.RaftEnvelope.probe:type_name -> locus.v1.ClockProbe
 	2,  // 3: locus.v1.RaftEnvelope.measured:type_name -> locus.v1.Measured
-	6,  // 4: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
-	1,  // 5: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
-	49, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
-	50, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
-	50, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
-	51, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	49, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
-	12, // 11: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
-	11, // 12: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
-	50, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
-	10, // 14: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
-	19, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
-	15, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
-	14, // 17: locus.v1.HeartbeatRequest.auth:type_name -> locus.v1.AuthReport
-	52, // 18: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
-	53, // 19: locus.v1.HeartbeatRequest.erasure:type_name -> locus.v1.StoreErasure
-	16, // 20: locus.v1.Silences.silent:type_name -> locus.v1.Silence
-	18, // 21: locus.v1.Holds.held:type_name -> locus.v1.Held
-	54, // 22: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	55, // 23: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	50, // 24: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	56, // 25: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	57, // 26: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
-	22, // 27: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
-	21, // 28: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
-	17, // 29: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
-	15, // 30: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	51, // 31: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	48, // 32: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
-	58, // 33: locus.v1.HeartbeatResponse.erasure:type_name -> locus.v1.Erasure
-	59, // 34: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
-	23, // 35: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
-	24, // 36: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
-	25, // 37: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
-	26, // 38: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
-	27, // 39: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	28, // 40: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
-	60, // 41: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	48, // 42: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	54, // 43: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	61, // 44: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
-	29, // 45: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	54, // 46: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	62, // 47: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	63, // 48: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
-	30, // 49: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	42, // 50: locus.v1.AddVersionsRequest.versions:type_name -> locus.v1.NewVersion
-	57, // 51: locus.v1.NewVersion.info:type_name -> locus.v1.FunctionInfo
-	57, // 52: locus.v1.AddVersionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	64, // 53: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	65, // 54: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	66, // 55: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	67, // 56: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 57: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 58: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 59: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 60: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	35, // 61: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	29, // 62: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	33, // 63: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	37, // 64: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	46, // 65: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	39, // 66: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	44, // 67: locus.v1.Node.KeepVersion:input_type -> locus.v1.KeepVersionRequest
-	41, // 68: locus.v1.Node.AddVersions:input_type -> locus.v1.AddVersionsRequest
-	68, // 69: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	31, // 70: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	69, // 71: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	70, // 72: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	71, // 73: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	72, // 74: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	73, // 75: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
-	73, // 76: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
-	74, // 77: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	75, // 78: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
-	4,  // 79: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 80: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 81: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	20, // 82: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	36, // 83: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	30, // 84: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	34, // 85: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	38, // 86: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	47, // 87: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	40, // 88: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	45, // 89: locus.v1.Node.KeepVersion:output_type -> locus.v1.KeepVersionResponse
-	43, // 90: locus.v1.Node.AddVersions:output_type -> locus.v1.AddVersionsResponse
-	76, // 91: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	32, // 92: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	77, // 93: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	78, // 94: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	79, // 95: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	80, // 96: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	81, // 97: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	82, // 98: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
-	83, // 99: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	84, // 100: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
-	79, // [79:101] is the sub-list for method output_type
-	57, // [57:79] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	49, // 4: locus.v1.ClockProbe.clock:type_name -> locus.v1.CallerClock
+	6,  // 5: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
+	1,  // 6: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
+	50, // 7: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
+	51, // 8: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
+	51, // 9: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
+	52, // 10: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	50, // 11: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
+	12, // 12: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
+	11, // 13: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
+	51, // 14: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
+	10, // 15: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
+	19, // 16: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
+	15, // 17: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
+	14, // 18: locus.v1.HeartbeatRequest.auth:type_name -> locus.v1.AuthReport
+	53, // 19: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
+	54, // 20: locus.v1.HeartbeatRequest.erasure:type_name -> locus.v1.StoreErasure
+	16, // 21: locus.v1.Silences.silent:type_name -> locus.v1.Silence
+	18, // 22: locus.v1.Holds.held:type_name -> locus.v1.Held
+	55, // 23: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	56, // 24: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	51, // 25: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	57, // 26: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	58, // 27: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	22, // 28: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
+	21, // 29: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
+	17, // 30: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
+	15, // 31: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
+	52, // 32: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	48, // 33: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	59, // 34: locus.v1.HeartbeatResponse.erasure:type_name -> locus.v1.Erasure
+	60, // 35: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
+	23, // 36: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
+	24, // 37: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
+	25, // 38: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
+	26, // 39: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
+	27, // 40: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
+	28, // 41: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
+	61, // 42: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	48, // 43: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	55, // 44: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	62, // 45: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	29, // 46: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
+	55, // 47: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	63, // 48: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	64, // 49: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	30, // 50: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
+	42, // 51: locus.v1.AddVersionsRequest.versions:type_name -> locus.v1.NewVersion
+	58, // 52: locus.v1.NewVersion.info:type_name -> locus.v1.FunctionInfo
+	58, // 53: locus.v1.AddVersionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	65, // 54: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	66, // 55: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	67, // 56: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	68, // 57: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 58: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 59: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 60: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 61: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	35, // 62: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	29, // 63: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	33, // 64: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	37, // 65: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	46, // 66: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	39, // 67: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	44, // 68: locus.v1.Node.KeepVersion:input_type -> locus.v1.KeepVersionRequest
+	41, // 69: locus.v1.Node.AddVersions:input_type -> locus.v1.AddVersionsRequest
+	69, // 70: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	31, // 71: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	70, // 72: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	71, // 73: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	72, // 74: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	73, // 75: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	74, // 76: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	74, // 77: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
+	75, // 78: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	76, // 79: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
+	4,  // 80: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 81: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 82: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	20, // 83: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	36, // 84: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	30, // 85: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	34, // 86: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	38, // 87: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	47, // 88: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	40, // 89: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	45, // 90: locus.v1.Node.KeepVersion:output_type -> locus.v1.KeepVersionResponse
+	43, // 91: locus.v1.Node.AddVersions:output_type -> locus.v1.AddVersionsResponse
+	77, // 92: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	32, // 93: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	78, // 94: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	79, // 95: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	80, // 96: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	81, // 97: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	82, // 98: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	83, // 99: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
+	84, // 100: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	85, // 101: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
+	80, // [80:102] is the sub-list for method output_type
+	58, // [58:80] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }

@@ -79,6 +79,7 @@ func runOwn(ctx context.Context, o Options, s *Summary) (err error) {
 	}
 	c, err := cluster.Make(cluster.Options{
 		Binary: o.Binary, Args: o.Args, Links: slices.Contains(o.Faults, Partition), RTT: o.RTT, ClockOffset: o.ClockOffset,
+		Virtual: true,
 	})
 	if err != nil {
 		return err

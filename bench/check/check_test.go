@@ -54,7 +54,7 @@ type mutant struct {
 
 // endlessLease makes a lease valid for as long as its leader believes that it leads. If followers are bound by the
 // lease, the old leader usually steps down before they elect another one; otherwise it does not.
-var endlessLease = clustertest.Break{Right: "!s.leaseVoid && now < s.leaseUntil", Wrong: "!s.leaseVoid && s.leaseUntil > 0"}
+var endlessLease = clustertest.Break{Right: "serving && s.vouchedFor(w, o)", Wrong: "serving && s.leaseUntil > 0"}
 
 var mutations = []mutant{
 	{"a lease that never ends", "raftstore/read_lease.go", []clustertest.Break{
@@ -62,6 +62,9 @@ var mutations = []mutant{
 		{Right: "return r.store.opts.Monotonic() < r.raft.heardAt+r.store.opts.electionTimeout()", Wrong: "return false"},
 	}, "partition", 0},
 	{"a lease that never ends, bound followers", "raftstore/read_lease.go", []clustertest.Break{endlessLease}, "partition", 0},
+	{"a lease needs no witness (D15)", "raftstore/read_lease.go", []clustertest.Break{
+		{Right: "serving && s.vouchedFor(w, o)", Wrong: "serving && o.Monotonic() < s.leaseUntil"},
+	}, "pause,partition", 0},
 	{"retried commands run again", "raftstore/eval_batch.go", []clustertest.Break{
 		// The second run is not recorded in the session, where an assertion would stop the node.
 		{Right: "if prior != nil {", Wrong: "if prior != nil { sess = nil } else if false {"},

@@ -12,6 +12,7 @@
 //   - Every acknowledged unique key exists with its value and timestamp, and every read that begins later finds it.
 //   - Counters are exact, and each sum that they returned follows from the one before.
 //   - Registers are linearizable. The checker is porcupine, and "undecided" counts as a failure.
+//   - GetMany and short scans are linearizable across ranges whose clocks are apart (relay.go, lists.go).
 //   - Timestamps agree with real time on each key, and with each client's order over all keys.
 //   - All replicas are equal.
 //   - A snapshot of all ranges has exactly the writes at or below its timestamp. That timestamp is not below any write

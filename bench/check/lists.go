@@ -134,13 +134,11 @@ func planSteps(lists []place, rng *rand.Rand) (steps []plannedStep) {
 	return steps
 }
 
-// readSeveralLists reads lists of several ranges with one call. Only a transaction promises to order concurrent writes by
-// real time. So the other reads are recorded list by list, which checks that they are fresh. The sums of the accounts check
-// that they show one moment.
+// readSeveralLists reads lists of several ranges with one call. All but a view are linearizable.
 func (w *worker) readSeveralLists(ctx context.Context, x history.Transaction, lists []place, rng *rand.Rand) {
 	found, newest := make(map[place]string), readerWith(ctx, w.db, client.Linearizable())
 	first := rng.IntN(len(txnKeyspaces)) * listsPerKeyspace
-	together, record := 1, w.load.transactions.record
+	record := w.load.transactions.record
 	x.Via = viaGet
 	var err error
 	switch rng.IntN(4) {
@@ -153,21 +151,18 @@ func (w *worker) readSeveralLists(ctx context.Context, x history.Transaction, li
 	case 2:
 		lists = lists[rng.IntN(len(lists)):]
 		x.Via = viaSnapshot
-		together = len(lists)
 		record = w.load.transactions.recordView
 		_, err = w.db.View(ctx, func(tx *client.ReadTx) error { return readerIn(w.db, tx).byGetMany(lists, found) })
 	default:
 		lists = lists[rng.IntN(len(lists)-2):][:3]
-		x.Via, together = viaGo, len(lists)
+		x.Via = viaGo
 		_, err = w.db.Transact(ctx, func(tx *client.Tx) error { return readerIn(w.db, tx).byGetMany(lists, found) })
 	}
 	if err != nil {
 		w.load.errors.add("reading several lists", err)
 		return
 	}
-	for some := range slices.Chunk(lists, together) {
-		w.readLists(x, func(p place) (string, error) { return found[p], nil }, some, record)
-	}
+	w.readLists(x, func(p place) (string, error) { return found[p], nil }, lists, record)
 }
 
 // readLists reads lists outside of a transaction, and records that as the steps of x.

@@ -59,6 +59,7 @@ type Load struct {
 
 	transactions   *transactions // nil: there are no workloads for transactions
 	noTransactions string        // why the cluster can't have them
+	relayClients   []conn
 
 	app       *appLoad      // nil: there is no workload for an app
 	hasApps   bool          // the cluster supports apps
@@ -166,6 +167,7 @@ func (l *Load) Close() error {
 		l.events.watching.Wait()
 	}
 	errs := lists.Map(l.clients, func(w *worker) error { return w.db.Close() })
+	errs = append(errs, lists.Map(l.relayClients, conn.Close)...)
 	if l.admin.DB != nil {
 		errs = append(errs, l.admin.Close())
 	}

@@ -22,7 +22,7 @@ type Fault string
 // during them.
 const (
 	Kill      Fault = "kill"      // SIGKILL of one node or of all, and a restart
-	Pause     Fault = "pause"     // SIGSTOP, and SIGCONT
+	Pause     Fault = "pause"     // SIGSTOP and SIGCONT; see cluster.Options.Virtual for the clocks
 	Partition Fault = "partition" // links between nodes are cut, slow or lossy (cluster.Links)
 	Transfer  Fault = "transfer"  // a lease moves
 	Split     Fault = "split"
@@ -210,6 +210,7 @@ func (n *Nemesis) Restart(ctx context.Context, i Incident, victims []*cluster.No
 // PauseOne stops the process of a node and resumes it later. By then its beliefs, such as that it leads a range, may be
 // false. Every other time it stays stopped until other nodes have accepted writes on all its ranges. Then a client with
 // old routes asks it for the newest of these writes: the requests wait in the node's socket until it resumes.
+// The messages of the other nodes arrive a moment later, so that the node meets the requests with its old beliefs.
 func (n *Nemesis) PauseOne(ctx context.Context) error {
 	nodes := n.Cluster.Nodes()
 	victim := nodes[n.Rand.IntN(len(nodes))]
@@ -227,6 +228,7 @@ func (n *Nemesis) PauseOne(ctx context.Context) error {
 	if err := victim.Pause(); err != nil {
 		return err
 	}
+	deliver := n.holdMessagesTo(victim)
 	Sleep(ctx, pollEvery) // the clients read answers that it sent before the pause
 	paused := time.Now()
 	answered := func() {}
@@ -237,7 +239,10 @@ func (n *Nemesis) PauseOne(ctx context.Context) error {
 		Sleep(ctx, pollEvery)
 	}
 	i.Lasted = time.Since(paused)
-	if err := errors.Join(err, victim.Resume()); err != nil {
+	err = errors.Join(err, victim.Resume())
+	Sleep(ctx, 10*pollEvery)
+	deliver()
+	if err != nil {
 		return err
 	}
 	answered()
@@ -246,6 +251,17 @@ func (n *Nemesis) PauseOne(ctx context.Context) error {
 	}
 	n.Add(i)
 	return nil
+}
+
+// holdMessagesTo delays what the other nodes send to a node until deliver is called, if the cluster has links.
+func (n *Nemesis) holdMessagesTo(victim *cluster.Node) (deliver func()) {
+	links := n.Cluster.Links()
+	if links == nil {
+		return func() {}
+	}
+	to := slices.Index(n.Cluster.Nodes(), victim)
+	n.breakLinks(partition{bad: func(_, other int) cluster.Link { return cluster.Link{Cut: other == to} }})
+	return links.Heal
 }
 
 // briefly pauses a node for a random time, which may be longer or shorter than an election.

@@ -153,6 +153,9 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 	if err := t.startRoutes(ctx, version.Number(s.Upgrade.Version)); err != nil {
 		return err
 	}
+	if err := l.startRelay(ctx, client.Linearizable()); err != nil {
+		return fmt.Errorf("creating the relay: %w", err)
+	}
 	l.transactions = t
 	for i, w := range l.clients {
 		l.run(w.useAccounts, i)

@@ -41,6 +41,9 @@ type Options struct {
 	// ClockOffset sets the wall clock of one node in three ahead by so much, and that of another behind. Each start of a
 	// node gives it the next of these offsets, so clocks also jump. Released binaries do not support it.
 	ClockOffset time.Duration
+	// Virtual makes each node act as a virtual machine of its own. If Node.Pause stops it for a second or more, its clocks
+	// stand still too. Released binaries do not support it.
+	Virtual bool
 }
 
 // NoSplits returns args followed by the flags that turn automatic splits off, for measurements with a fixed number of ranges.

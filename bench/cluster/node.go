@@ -117,6 +117,9 @@ func (n *Node) Args() []string {
 	if offset := n.cluster.o.ClockOffset; offset != 0 {
 		args = append(args, "--clock-offset="+(offset*time.Duration(1-n.starts.Load()%3)).String())
 	}
+	if n.cluster.o.Virtual {
+		args = append(args, "--virtual-machine")
+	}
 	return append(args, n.cluster.args()...)
 }
 

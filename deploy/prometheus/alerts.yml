@@ -260,8 +260,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Unread changes use {{ $value | humanizePercentage }} of their budget on {{ $labels.instance }}, and are lost beyond it: locus status"
+      - alert: LocusOverMemoryBudget
+        expr: locus_limit_fullness{limit="bytes of memory"} > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget, and may get killed: locus activity"
       - alert: LocusLimitNearlyReached
-        expr: locus_limit_fullness >= 0.8
+        expr: locus_limit_fullness{limit!="bytes of memory"} >= 0.8
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -433,6 +433,8 @@ tests:
       - {series: 'locus_limit_fullness{job="well", instance="a", limit="holds"}', values: 1 1 0.5x8}
       - {series: 'locus_limit_fullness{job="bad", instance="a", limit="bytes of unread changes"}', values: 0.3x10}
       - {series: 'locus_limit_fullness{job="well", instance="a", limit="bytes of unread changes"}', values: 0.2x10}
+      - {series: 'locus_limit_fullness{job="bad", instance="a", limit="bytes of memory"}', values: 1.5x10}
+      - {series: 'locus_limit_fullness{job="well", instance="a", limit="bytes of memory"}', values: _x4 1.1 stale}
       - {series: 'locus_nodes_cut_off{job="bad", instance="a"}', values: 1x10}
       - {series: 'locus_heartbeat_unanswered_seconds{job="well", instance="a"}', values: 0 40 0x8}
     alert_rule_test:
@@ -441,6 +443,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: bad, instance: a, limit: bytes of unread changes}
             exp_annotations: {summary: "Unread changes use 30% of their budget on a, and are lost beyond it: locus status"}
+      - alertname: LocusOverMemoryBudget
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: a, limit: bytes of memory}
+            exp_annotations: {summary: "a uses 150% of its memory budget, and may get killed: locus activity"}
       - alertname: LocusLimitNearlyReached
         eval_time: 5m
         exp_alerts:

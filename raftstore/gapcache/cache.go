@@ -75,7 +75,8 @@ type Cache struct {
 // gap is an engine.Gap. Its keys are replaced and never changed, because readers hold them.
 type gap struct {
 	engine.Gap
-	dead int // number of dead records, estimated
+	dead       int  // number of dead records, estimated
+	followsPut bool // it is the upper part of a gap that a put has divided
 }
 
 // New makes an empty cache.
@@ -215,11 +216,18 @@ func (c *Cache) put(key []byte) {
 	c.drop(g)
 	c.mu.stats.Divided++
 	key = bytes.Clone(key)
-	for _, span := range []keys.Span{{Start: g.Span.Start, End: key}, {Start: keys.Next(key), End: g.Span.End}} {
-		// It is not known where in the gap its records are. Counting half of them on each side makes gaps that were
-		// divided often too small to keep.
-		if part := (&gap{Gap: g.Gap, dead: g.dead / 2}); part.dead >= c.o.Threshold && !span.Empty() {
-			part.Span = span
+
+	// It is not known where in the gap its records are. Counting half of them on each side makes gaps that were
+	// divided often too small to keep. But ascending puts, as into a queue, are taken to have no records between them.
+	// Otherwise each burst would count the records behind it once more.
+	low := &gap{Gap: g.Gap, dead: g.dead / 2}
+	high := &gap{Gap: g.Gap, dead: g.dead / 2, followsPut: true}
+	if g.followsPut && g.dead <= partRecords { // a wrong guess costs one search
+		low.dead, high.dead = 0, g.dead
+	}
+	low.Span.End, high.Span.Start = key, keys.Next(key)
+	for _, part := range []*gap{low, high} {
+		if part.dead >= c.o.Threshold && !part.Span.Empty() {
 			c.keep(part)
 		}
 	}
@@ -288,8 +296,8 @@ func (c *Cache) Merge(discard ids.Seq, oldest hlc.Timestamp) {
 	c.updateWatching()
 }
 
-// join replaces neighbouring gaps by one.
-func (c *Cache) join(parts []*gap) {
+// join replaces neighbouring gaps by one, and returns it.
+func (c *Cache) join(parts []*gap) *gap {
 	whole := &gap{Gap: parts[0].Gap}
 	for _, p := range parts {
 		c.drop(p)
@@ -299,6 +307,7 @@ func (c *Cache) join(parts []*gap) {
 	}
 	whole.Span.End = parts[len(parts)-1].Span.End
 	c.keep(whole)
+	return whole
 }
 
 // Clear forgets all gaps and hints, and the result of a running search.

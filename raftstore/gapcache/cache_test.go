@@ -186,6 +186,35 @@ func TestAQueueIsReadAtItsHead(t *testing.T) {
 const missedFactorInTest = 4
 
 // TestMemoryIsBounded: gaps with the fewest records are evicted first.
+// The jobs of a queue are put into the gap behind the earlier ones, which reaches over other dead records. Each job has
+// left a part behind, and every reader of the queue went through all parts.
+func TestAQueueLeavesFewParts(t *testing.T) {
+	const jobs = 5000
+	w := newWorld(t, 1, DefaultThreshold)
+	w.write(put(9999, 0))
+	for job := 0; job < jobs; {
+		burst := 1 + w.rand.IntN(10)
+		for i := range burst {
+			w.write(put(job+i, 0))
+		}
+		for range burst {
+			delivery := engine.Op{Key: fmt.Appendf(key(9000), "/%04d", job), Delete: true}
+			w.write(remove(job), delivery)
+			job++
+		}
+		w.scan(engine.ScanOptions{Span: keys.Span{Start: key(0), End: key(9000)}, Seq: w.seq, At: w.now, Gaps: w.c})
+		w.wanted = true
+		w.settle()
+	}
+
+	require.Less(t, w.c.Stats().Gaps, int64(jobs/100))
+	_, visited := w.scan(engine.ScanOptions{Span: keys.Span{Start: key(0), End: key(9000)}, Seq: w.seq, At: w.now, Gaps: w.c})
+	require.Less(t, visited, 100)
+	for range 100 {
+		w.compare(jobs)
+	}
+}
+
 func TestMemoryIsBounded(t *testing.T) {
 	w := newWorld(t, 1, 1)
 	long := func(i int, end string) []byte { return fmt.Appendf(nil, "d%06d%04000d%s", i, 0, end) }

@@ -172,23 +172,38 @@ func (c *Cache) dropHints(n int, gap keys.Span) {
 	c.mu.hints = slices.Delete(c.mu.hints, len(kept), n)
 }
 
-// add adds a gap, and joins it with a neighbour if both are small.
+// add adds a gap, and joins it with its neighbours for as long as the result is small. Every put divides a part, and
+// Find visits all parts, so the deletion of that record must join them again.
 func (c *Cache) add(g *gap) {
-	before, behind := c.before(g.Span.Start), c.behind(g.Span.End)
-	if before != nil && !bytes.Equal(before.Span.End, g.Span.Start) {
-		before = nil
-	}
-	if behind != nil && !bytes.Equal(behind.Span.Start, g.Span.End) {
-		behind = nil
-	}
+	before, behind := c.neighbours(g)
 	if before == nil && behind == nil && g.dead < c.o.Threshold {
 		return // too short: readers walk over it before they would call Find
 	}
 	c.keep(g)
-	switch {
-	case before != nil && before.dead+g.dead <= partRecords:
-		c.join([]*gap{before, g})
-	case behind != nil && behind.dead+g.dead <= partRecords:
-		c.join([]*gap{g, behind})
+	for {
+		switch {
+		case before != nil && before.dead+g.dead <= partRecords:
+			g = c.join([]*gap{before, g})
+		case behind != nil && behind.dead+g.dead <= partRecords:
+			g = c.join([]*gap{g, behind})
+		default:
+			return
+		}
+		before, behind = c.neighbours(g)
 	}
+}
+
+// neighbours returns the gaps that end where g begins, and begin where it ends. Each may be nil.
+func (c *Cache) neighbours(g *gap) (before, behind *gap) {
+	c.mu.probe.Span.Start = g.Span.Start
+	ordered.AsSet(c.mu.gaps).Descend(&c.mu.probe, func(o *gap) bool {
+		if bytes.Equal(o.Span.End, g.Span.Start) {
+			before = o
+		}
+		return o == g
+	})
+	if o := c.behind(g.Span.End); o != nil && bytes.Equal(o.Span.Start, g.Span.End) {
+		behind = o
+	}
+	return before, behind
 }

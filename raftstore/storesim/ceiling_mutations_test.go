@@ -5,7 +5,7 @@ func init() { mutations = append(mutations, ceilingMutations...) }
 // ceilingMutations break the rules by which timestamps are closed in memory, and by which stores make a fresh one.
 var ceilingMutations = []mutant{
 	{name: "closing ignores the entries in flight (C11)", seeds: 20, edits: []edit{
-		{"read_ceiling.go", "f.entry.TS <= want && f.entry.ChangesRecords()", "false"},
+		{"read_ceiling.go", "f.entry.First() <= want && f.entry.ChangesRecords()", "false"},
 	}},
 	{name: "closing ignores the evaluation (C11)", byHand: ". TestC11AReadWaitsForTheEvaluation", edits: []edit{
 		{"read_ceiling.go", "c.evaluating != 0 {", "false {"},

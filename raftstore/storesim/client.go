@@ -107,6 +107,21 @@ func (cl *Client) operate() {
 	cl.submit(clientcore.Op{Request: req}, func(d clientcore.Done) { cl.finished(op, d) })
 }
 
+// get reads a register, with a get or with a call, and calls then when it has recorded the result.
+func (cl *Client) get(key []byte, byCall bool, then func()) {
+	req := &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}}
+	if byCall {
+		req = peekRequest(key)
+	}
+	op := &operation{in: ophistory.Input{Key: string(key)}, key: key, begin: cl.c.W.Now(), seen: cl.seen}
+	cl.submit(clientcore.Op{Request: req}, func(d clientcore.Done) {
+		if out, did := cl.outcome(op, d); did {
+			cl.record(op, out)
+		}
+		then()
+	})
+}
+
 // operation is an operation on a register or on the counter.
 type operation struct {
 	in     ophistory.Input // for a register
@@ -331,26 +346,27 @@ func (cl *Client) send(s clientcore.Send) {
 	if c.W.Chance(0.01) {
 		d += c.W.Between(2*time.Second, 12*time.Second) // it arrives after its retries
 	}
+	clock := c.callerClock()
 	c.W.After(d, "request", func() {
 		if !n.Up() {
 			fail(true)
 			return
 		}
 		n.proc.Deliver("request", func() {
-			arrived := n.clock.Monotonic()
+			n.observe(req, caller{client: cl}, clock)
 			if c.W.Chance(0.05) { // other requests of its frame take long
-				n.proc.After(c.W.Between(0, 2*time.Second), "request", func() { cl.do(n, req, arrived) })
+				n.proc.After(c.W.Between(0, 2*time.Second), "request", func() { cl.do(n, req) })
 				return
 			}
-			cl.do(n, req, arrived)
+			cl.do(n, req)
 		})
 	})
 }
 
 // do executes a request at a store and sends the answer back, unless that is lost.
-func (cl *Client) do(n *Node, req *locuspb.Request, arrived time.Duration) {
+func (cl *Client) do(n *Node, req *locuspb.Request) {
 	c := cl.c
-	n.do(req, arrived, func(resp *locuspb.Response) {
+	n.do(req, func(resp *locuspb.Response) {
 		d, ok := c.latency(n.ID, 0)
 		if !ok || c.W.Chance(0.02) {
 			return // the client sends the request again, perhaps to another range

@@ -12,7 +12,8 @@
 // (P4). A ledger of what clients wrote and read (ledger.go) checks consistent cuts (P3), the order of timestamps (P2)
 // and expiry. Each voter must be able to lead (leads.go). Watchers must get exactly the versions that were applied
 // (watchers.go), and triggers and windows must count exactly those (standing.go). Transactions must keep the sum of
-// accounts, and be strictly serializable (bank.go). The checks of replicas must raise no
+// accounts, and be strictly serializable (bank.go). Validated reads of several ranges must be linearizable (relay.go).
+// The checks of replicas must raise no
 // false alarm (checks.go), and must find a store that loses keys (lostkeys.go).
 //
 // The same seed gives the same run as long as the code is the same, including the labels of events, which are hashed.
@@ -29,7 +30,7 @@
 //     boundaries.
 //   - Disks: EIO and ENOSPC in any operation, slow syncs, bit flips in old log segments and snapshot files, lost disks.
 //   - Clocks: drift of up to 2.4%, skew of up to 480 ms, and one clock at a time jumping by an hour.
-//   - Pauses: a store freezes for up to 8 s while its messages queue up.
+//   - Pauses: a store freezes for up to 8 s while its messages queue up, with or without its clocks.
 //   - Load: slow workers of each kind, dropped proposals, and continual splits, moves and lease transfers.
 //   - Protocol steps: faults are aimed at each step of a merge, and at a store right after its part of a commit.
 //

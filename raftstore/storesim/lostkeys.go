@@ -156,7 +156,7 @@ func (r *run) probe(l *loss) {
 			RangeId: uint64(info.Descriptor.ID), BoundsEpoch: info.Descriptor.Epoch.Bounds, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
 			Consistency: &locuspb.Consistency{Level: levels[w.Rand.IntN(len(levels))], Timestamp: uint64(info.Closed)},
 		}
-		n.Store.Do(req, 0, func(resp *locuspb.Response) {
+		n.Store.Do(req, func(resp *locuspb.Response) {
 			if resp.Error == nil && !resp.GetGet().GetFound() {
 				c.violate(fmt.Errorf("O12: after the verdict store %s says that %q does not exist (%s)", n.ID, key, req.Consistency.Level))
 			}

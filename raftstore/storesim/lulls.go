@@ -2,10 +2,6 @@ package storesim
 
 import (
 	"time"
-
-	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/protocol/clientcore"
-	"github.com/locuskv/locus/internal/testutil/ophistory"
 )
 
 // lull is a period in which the workloads begin no writes, because only ranges at rest merge. Faults, reads, watchers,
@@ -90,12 +86,6 @@ func (cl *Client) readInLull() {
 	case x < 4:
 		cl.stale()
 	default:
-		key := cl.keys[w.Rand.IntN(len(cl.keys))]
-		req := &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}}
-		if x < 6 {
-			req = peekRequest(key)
-		}
-		op := &operation{in: ophistory.Input{Key: string(key)}, key: key, begin: w.Now(), seen: cl.seen}
-		cl.submit(clientcore.Op{Request: req}, func(d clientcore.Done) { cl.finished(op, d) })
+		cl.get(cl.keys[w.Rand.IntN(len(cl.keys))], x < 6, cl.rest)
 	}
 }

@@ -154,7 +154,7 @@ func (m *majorityLoss) write(n *Node, key []byte, value int) {
 	store := n.Store
 	log := n.log
 	op := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: []byte(strconv.Itoa(value))}}}
-	store.Do(&locuspb.Request{RangeId: uint64(d.ID), BoundsEpoch: d.Epoch.Bounds, Op: &locuspb.Request_Write{Write: op}}, 0, func(resp *locuspb.Response) {
+	store.Do(&locuspb.Request{RangeId: uint64(d.ID), BoundsEpoch: d.Epoch.Bounds, Op: &locuspb.Request_Write{Write: op}}, func(resp *locuspb.Response) {
 		if resp.Error != nil {
 			return
 		}

@@ -28,6 +28,9 @@ type mutant struct {
 type edit struct{ file, old, new string }
 
 var mutations = []mutant{
+	{name: "a read of several ranges is not validated (C24)", seeds: 20, edits: []edit{
+		{"storesim/relay.go", "y.validate(y.keys, first, second,", "y.validate(nil, first, second,"},
+	}},
 	{name: "a sweep trusts its candidates (C10)", byHand: ". TestC10ReplacedRecordIsKept", edits: []edit{
 		{"gc_expiry.go", "expires != 0 && expires <= b.entry.TS && ", ""},
 	}},
@@ -36,7 +39,7 @@ var mutations = []mutant{
 	}},
 	{name: "watchers that read the engine see sweeps (C10)", seeds: 10, edits: []edit{{"internal/feed/page.go", "case facts.swept:", "case false:"}}},
 	{name: "writes of one key share a timestamp (A5)", seeds: 10, edits: []edit{
-		{"eval_postpone.go", "\t\tb.sealed[i] = true\n", "\t\tb.sealed[i], ok = false, false\n"},
+		{"eval_parts.go", "\tb.entry.Cuts = append(b.entry.Cuts, b.entry.End())\n", "\tif true {\n\t\treturn true\n\t}\n"},
 	}},
 	{name: "a new leaseholder reads only the first bundle (B10)", seeds: 10, edits: []edit{
 		{"internal/outcomes/index.go", " == nil {\n\t\t\tbreak", " == nil || stored.count > 0 {\n\t\t\tbreak"},
@@ -113,7 +116,10 @@ var mutations = []mutant{
 		{"read_lease.go", "until := asked + r.store.opts.leaseLength()", "until := r.store.opts.Monotonic() + r.store.opts.leaseLength()"},
 	}},
 	{name: "a lease is checked for a time before the request (D3)", byHand: ". TestD3ALeaseAnswersAlone", edits: []edit{
-		{"read_rowcache.go", "st.leased(arrived)", "st.leased(arrived-time.Minute)"},
+		{"read_rowcache.go", "st.leased(req.Witness, &s.opts)", "st.leased(&locuspb.Witness{At: 1, Since: 1}, &s.opts)"},
+	}},
+	{name: "a lease needs no witness (D15)", seeds: 100, edits: []edit{
+		{"read_lease.go", "serving && s.vouchedFor(w, o)", "serving && o.Monotonic() < s.leaseUntil"},
 	}},
 	{name: "a lease stays in a transfer (D3)", seeds: 100, edits: []edit{
 		{"raft_transfer.go", "s.transferring, s.leaseVoid = true, true", "s.transferring = true"},
@@ -176,7 +182,7 @@ var mutations = []mutant{
 		{"eval_results.go", "\t\tcase r.ended:\n", "\t\tcase true:\n"},
 	}},
 	{name: "a fresh clock without the leadership check (C2)", seeds: 100, edits: []edit{
-		{"store_requests.go", "\tr.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {\n\t\tif held", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n\t\tif held"},
+		{"store_requests.go", "\tr.confirmFor(req, nil, func(err error) {\n\t\tif held", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n\t\tif held"},
 	}},
 	{name: "garbage collection passes a held timestamp (C9)", seeds: 20, edits: []edit{
 		{"internal/retention/holds.go", "start = min(start, t.Add(-apart))", "_ = t"},
@@ -194,7 +200,7 @@ var mutations = []mutant{
 		{"eval_batch.go", "\t\tif keepsRefusal(c.req, sess) && !asksForRetry(err)", "\t\tif true {\n\t\t\tc.done(resp)\n\t\t\treturn\n\t\t}\n\t\tif keepsRefusal(c.req, sess) && !asksForRetry(err)"},
 	}},
 	{name: "a call that only reads asks nobody whether it leads (A3)", seeds: 60, edits: []edit{{
-		"read_call.go", "\tr.confirmLeadershipFor(tl, hlc.Timestamp(req.Token), func(err error) {\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n",
+		"read_call.go", "\tr.confirmFor(req, tl, func(err error) {\n", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n",
 	}}},
 	{name: "a call that only reads tells what has expired by the clock alone (C7)", seeds: 60, edits: []edit{{
 		"read_call.go", "\tcase tx.reader.expiredByClock:\n", "\tcase false:\n",

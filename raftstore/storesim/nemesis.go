@@ -67,8 +67,10 @@ func (r *run) injectFault(n *Node) {
 		r.partition(n)
 	case x < 58:
 		r.lag(n)
-	case x < 66 && up:
+	case x < 63 && up:
 		r.pause(n)
+	case x < 69:
+		r.suspend()
 	case x < 72 && up:
 		n.failDisk()
 	case x < 76 && up:

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/replicacheck"
 	clusterversion "github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/protocol/witness"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -47,6 +48,9 @@ type Node struct {
 	lost bool
 	// jumped says that its wall clock was set wrong and is not corrected.
 	jumped bool
+	// suspended says that its clocks stand still or have just done so, and that its wall clock is not yet corrected.
+	suspended bool
+	callers   map[caller]*witness.Stream
 	// mayEvaluate is how many batches the store may have evaluated while its clock is wrong. led is how many ranges it
 	// led when that began.
 	mayEvaluate uint64
@@ -107,6 +111,7 @@ func (n *Node) Start() error {
 	proc.Stepped = func(kind string) { n.c.watch.stepped(n, kind) }
 	n.proc = proc
 	n.fatal = nil
+	n.callers = make(map[caller]*witness.Stream)
 	n.disk.snapshot = ""
 	store, err := n.open(proc)
 	if err != nil {
@@ -132,7 +137,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 	gate.Raise(clusterversion.Supported)
 	return raftstore.Open(raftstore.Options{
 		Ident: n.ident(), Engine: recordingEngine{n.eng, n.c.versions, &n.c.Stats}, Log: l, Files: n.files, SnapshotDir: snapshotDir,
-		Clock: n.hlc, Monotonic: n.clock.Monotonic, TickInterval: tickInterval,
+		Clock: n.hlc, Monotonic: n.clock.Monotonic, Machine: uint64(n.ID), TickInterval: tickInterval,
 		Reads: n.c.reads, MaxClockDrift: leaseDrift, RowCacheBytes: n.c.rowCache, ScanCacheBytes: n.c.scanCache, CellBytes: n.c.cellBytes, GapRecords: n.c.gapRecords,
 		Executor: executor{n, proc}, Transport: &transport{n}, Evaluator: counter{}, Carry: n.post, Windows: windows{n.c}, Logger: n.c.logger,
 		AdmitCall: admitCall, RunProcedure: n.runProcedure, Eraser: n.eraser,
@@ -212,7 +217,7 @@ func (n *Node) wall() time.Time { return epoch.Add(n.clock.Wall()) }
 // tick ticks the store by the node's own clock.
 func (n *Node) tick(proc *sim.Process) {
 	proc.After(n.clock.Real(tickInterval), "tick", func() {
-		if !n.jumped {
+		if !n.jumped && !n.suspended {
 			n.clock.Discipline(n.c.Faults.Skew)
 		}
 		n.Store.Tick()

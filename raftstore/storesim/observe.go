@@ -151,10 +151,11 @@ func (x *watch) leads(n *Node, r *raftstore.RangeInfo) {
 	x.leaders[k] = r.Leader
 }
 
-// leases checks that no other store has a lease on the range of a new leader (I8).
+// leases checks that no other store has a lease on the range of a new leader (I8). The clock of a suspended store
+// is wrong, so only the histories of the clients judge that one.
 func (x *watch) leases(r *raftstore.RangeInfo) {
 	for _, o := range x.c.Nodes {
-		if !o.Up() || o.ID == r.Leader {
+		if !o.Up() || o.ID == r.Leader || o.suspended {
 			continue
 		}
 		if i, ok := o.Store.Range(r.Descriptor.ID); ok && i.Term < r.Term && i.LeaseUntil > o.clock.Monotonic() {

@@ -216,8 +216,10 @@ func (n *Node) postNow(req *locuspb.Request, done func(*locuspb.Response)) {
 		}
 		m := proto.CloneOf(req)
 		m.RangeId, m.BoundsEpoch = uint64(i.Descriptor.ID), i.Descriptor.Epoch.Bounds
+		clock := n.callerClock()
 		c.carry(n.ID, to.ID, "message", func(to *Node) {
-			to.do(m, 0, func(resp *locuspb.Response) {
+			to.observe(m, caller{store: n.ID}, clock)
+			to.do(m, func(resp *locuspb.Response) {
 				c.bank.disturb(n, to, m)
 				c.carry(to.ID, n.ID, "message answer", func(*Node) { done(resp) })
 			})

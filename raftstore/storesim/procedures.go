@@ -23,9 +23,6 @@ func (p listProcedure) Run(home *raftstore.Home) (*locuspb.CallResponse, error) 
 		result.Result = slices.Clone(value)
 		return true
 	})
-	if p.call.Argument[1]%4 < 2 {
-		home.ShareVersions()
-	}
 	old, _, _ := home.Get(p.call.Key)
 	_ = home.Write(&locuspb.Mutation{Key: p.call.Key, Value: slices.Concat(old, p.call.Argument)})
 	return result, nil
@@ -45,7 +42,7 @@ func (n *Node) storingDeparture(req *locuspb.Request, done func(*locuspb.Respons
 		store.Do(&locuspb.Request{
 			Id: req.Id, RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Session: req.Session, Token: req.Token,
 			Op: &locuspb.Request_Transact{Transact: &locuspb.TransactRequest{Anchor: req.GetProcedure().Key, Outcome: outcome}},
-		}, 0, done)
+		}, done)
 	}
 }
 

@@ -15,7 +15,7 @@ func init() {
 		{"a digest omits the value (T30)", "TestT30ALostWriteIsAConflict", edit{"txn_proposed.go", "\th.Write(r.Value)\n", ""}},
 		{"a digest omits the expiry (T30)", "TestT30ALostWriteIsAConflict", edit{"txn_proposed.go", "uint64(r.Expires)", "0"}},
 		{"an older node validates a proposed timestamp (T30)", "TestT30ALostWriteIsAConflict", edit{"../internal/protocol/message/message.go", "timestamp = math.MaxUint64", "_ = uint64(math.MaxUint64)"}},
-		{"a confirmation does not wait (T31)", "TestT31AConfirmationKeepsTheTurn", edit{"internal/reserve/table.go", " || !old.Early {", " || old.Early {"}},
+		{"a confirmation does not wait (T31)", "TestT31AConfirmationKeepsTheTurn", edit{"internal/reserve/table.go", " || !old.Early ||", " || old.Early ||"}},
 	} {
 		mutations = append(mutations, mutant{name: "reservations: " + m.name, byHand: ". " + m.test, edits: []edit{m.edit}})
 	}

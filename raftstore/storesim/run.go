@@ -129,6 +129,7 @@ type run struct {
 	visitors []*visitor
 	jobs     *jobs
 	posts    *posts
+	relay    *relay
 	// watchers are all watchers of the run, including those that have ended.
 	watchers []*watcher
 	// home has the stores on which the replicas of the clients' keyspace gather during a lull; nil before the first.
@@ -183,6 +184,7 @@ func (r *run) play() error {
 	}
 	r.planLull()
 	r.startPosts()
+	r.startRelay()
 	if w.Chance(0.5) { // the history that these jobs keep prevents many moves
 		r.startStanding()
 	}
@@ -272,6 +274,9 @@ func (r *run) settle() error {
 	}
 	rest := func() bool {
 		if !r.visitorsGone() || !r.jobs.idle || !r.posts.idle() || !c.bank.idle() || !c.standing.idle() || !r.watchersEnded() {
+			return false
+		}
+		if r.relay.busy > 0 {
 			return false
 		}
 		for _, cl := range r.clients {

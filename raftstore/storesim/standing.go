@@ -188,11 +188,12 @@ func (s *standing) schedule(n *Node, desc *topology.Descriptor, past hlc.Timesta
 		})
 	case !s.stopped && (s.now() >= tick.Next(s.ran) || c.W.Chance(0.1)):
 		tick.Deadline = s.grant()
+		behind := n.suspended // a step by a clock that has stood still finds the schedule due later
 		n.Store.Fire(desc.ID, &tick, func(last hlc.Timestamp, err error) {
 			if err != nil {
 				return
 			}
-			if tick.Next(last) <= past {
+			if tick.Next(last) <= past && !behind {
 				c.violate(fmt.Errorf("Y7: a step after %s has left a schedule that last ran at %s", past, last))
 			}
 			if last != s.ran && tick.Next(last) == tick.Next(s.ran) {

@@ -30,6 +30,7 @@ type Stats struct {
 	Checkpoints       uint64 `must:"happen"`
 	Erasures          uint64 `must:"happen"`
 	LeaseReads        uint64 `must:"happen"`
+	ValidatedReads    uint64 `must:"happen"` // of several ranges (relay.go)
 	CachedScans       uint64 `must:"happen"` // blocks that were read from the scan cache
 	EndedBlocks       uint64 `must:"happen"` // blocks of the scan cache that a write invalidated
 	Remembered        uint64 `must:"happen"` // results of functions that later runs used
@@ -39,6 +40,7 @@ type Stats struct {
 	Partitions        uint64 `must:"happen"`
 	Lags              uint64 `must:"happen"`
 	Pauses            uint64 `must:"happen"`
+	Suspensions       uint64 `must:"happen"` // of a machine with its clocks
 	ClockJumps        uint64 `must:"happen"` // by an hour
 	LeadsGivenUp      uint64 `must:"happen"` // stores that had led ranges and led none when such a jump ended
 	DiskErrors        uint64 `must:"happen"` // stores that stopped for EIO or ENOSPC

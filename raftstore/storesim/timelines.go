@@ -21,10 +21,14 @@ type answeredRequest struct {
 
 // do executes a request with a timeline. A real node reuses that when the request is answered, so it is a violation if
 // the store advances it later.
-func (n *Node) do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+func (n *Node) do(req *locuspb.Request, done func(*locuspb.Response)) {
+	if req.GetChanges() != nil { // it has no timeline
+		n.Store.ReadChanges(req, raftstore.Feed{}, done)
+		return
+	}
 	tl := new(timeline.Timeline)
 	tl.Start(func() time.Duration { return 0 }, 0)
-	o := raftstore.RequestOptions{Arrived: arrived, Timeline: tl}
+	o := raftstore.RequestOptions{Timeline: tl}
 	if inner := req.GetKeyed(); inner != nil {
 		req.Op = inner.Op
 	}

@@ -131,7 +131,13 @@ func findVersion(list []version, ts hlc.Timestamp) (int, bool) {
 }
 
 // agreeWith checks the versions against what the clients were told: each acknowledged write has a version of its own (rule A5).
-func (vs versions) agreeWith(l *ledger) error {
+func (vs versions) agreeWith(l *ledger, counter []byte) error {
+	for _, sum := range slices.Sorted(maps.Keys(l.sums)) {
+		at := l.sums[sum]
+		if v := vs.asOf(string(counter), at); v.ts != at || Counter([]byte(v.value)) != sum {
+			return fmt.Errorf("A5: the increment to %d, which was acknowledged at %s, is no change of the counter", sum, at)
+		}
+	}
 	for _, key := range slices.Sorted(maps.Keys(l.writes)) {
 		for _, w := range l.writes[key] {
 			if w.end == 0 {

@@ -355,7 +355,7 @@ func (v *visitor) send(to ids.StoreID, req *locuspb.Request) {
 			return
 		}
 		n.proc.Deliver("request", func() {
-			do := func(req *locuspb.Request, done func(*locuspb.Response)) { n.do(req, 0, done) }
+			do := func(req *locuspb.Request, done func(*locuspb.Response)) { n.do(req, done) }
 			if req.GetReleaseSessions() != nil {
 				do = n.Store.ReleaseSessions
 			}

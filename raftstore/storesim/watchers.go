@@ -317,7 +317,7 @@ func (x *watcher) send(s clientcore.Send) {
 	proc.After(d, "request for changes", func() {
 		switch {
 		case req.GetChanges() == nil: // the core asks whether the store is alive
-			n.do(req, 0, done)
+			n.do(req, done)
 		case x.filtered:
 			n.Store.ReadChanges(req, raftstore.Feed{Match: selected}, done)
 		default:
@@ -396,7 +396,7 @@ func pieceOf(f frontier.Frontier, key string) frontier.Piece {
 
 // checkWatchers compares what each watcher got with the versions.
 func (r *run) checkWatchers() error {
-	if err := r.c.versions.agreeWith(r.c.ledger); err != nil {
+	if err := r.c.versions.agreeWith(r.c.ledger, r.counter); err != nil {
 		return err
 	}
 	all := slices.Sorted(maps.Keys(r.c.versions))

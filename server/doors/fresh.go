@@ -6,8 +6,8 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// ReadFresh calls read with a fresh timestamp of keys. If another keyspace takes the name meanwhile, it refuses that
-// timestamp, and read is called once more with a new one.
+// ReadFresh calls read with a timestamp at which reads of keys are linearizable. If another keyspace takes the name
+// meanwhile, it refuses that timestamp, and read is called once more with a new one.
 func ReadFresh(ctx context.Context, ks *client.Keyspace, keys [][]byte, read func(client.Timestamp) error) error {
 	for again := false; ; again = true {
 		at, err := ks.FreshKeys(ctx, keys)

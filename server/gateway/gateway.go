@@ -66,6 +66,8 @@ type Options struct {
 	// PendingBytes is how many bytes of accumulators may wait for an earlier one to merge with before later segments
 	// are held back. Default 64 MiB.
 	PendingBytes int
+	// PrefetchBytes bounds the pages that all streams together fetch before they need them. Default 64 MiB.
+	PrefetchBytes int64
 	// RetryTimeout is how long a segment may be unreachable before the run fails. Default 20 s: several elections.
 	RetryTimeout time.Duration
 	// ProgressEvery is the least time between two reports. Default 100 ms.
@@ -82,6 +84,7 @@ func (o Options) withDefaults() Options {
 	o.PageBytes = cmp.Or(o.PageBytes, 256<<10)
 	o.WorkBytes = cmp.Or(o.WorkBytes, 32<<20)
 	o.PendingBytes = cmp.Or(o.PendingBytes, 64<<20)
+	o.PrefetchBytes = cmp.Or(o.PrefetchBytes, 64<<20)
 	o.TokenBytes = cmp.Or(o.TokenBytes, 8<<20)
 	o.RetryTimeout = cmp.Or(o.RetryTimeout, 20*time.Second)
 	o.ProgressEvery = cmp.Or(o.ProgressEvery, 100*time.Millisecond)
@@ -94,6 +97,7 @@ type Gateway struct {
 	o Options
 
 	runs, continued, parts, failed atomic.Uint64
+	prefetched                     atomic.Int64 // what the runs have of Options.PrefetchBytes
 }
 
 // Stats count what the gateway did.

@@ -56,6 +56,9 @@ type run struct {
 	largest  int  // bytes of the largest accumulator in an answer so far
 	widened  bool // the latest answer was all of a small range
 
+	largestPage int64 // bytes; 0 before the first page
+	prefetched  int64 // the run's part of Gateway.prefetched
+
 	total    uint64 // ranges
 	usage    usage  // of all segments that are done
 	fuel     uint64 // of merges
@@ -104,6 +107,7 @@ func (r *run) count(s *segment) {
 // loop dispatches segments and handles their outcomes until all are done, or one has failed for good.
 func (r *run) loop(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
+	defer r.setPrefetched(0)
 	defer r.drain()
 	defer cancel()
 	ticker := time.NewTicker(r.g.o.ProgressEvery)
@@ -148,6 +152,7 @@ func (r *run) dispatch(ctx context.Context) (wake <-chan time.Time, err error) {
 	now := time.Now()
 	var soonest time.Time
 	frontier := r.frontier()
+	defer func() { r.setPrefetched(r.prefetchBytes(r.inFlight + len(r.pages))) }()
 	for i := 0; i < len(r.segments); i++ {
 		s := r.segments[i]
 		if s.status != open || s.running || s.pages > r.ahead(s, frontier) {
@@ -161,6 +166,10 @@ func (r *run) dispatch(ctx context.Context) (wake <-chan time.Time, err error) {
 		}
 		// The frontier is never held back, because all others wait for it.
 		if s != frontier && r.saturated() {
+			break
+		}
+		needed := s == frontier && s.pages == 0
+		if !needed && !r.mayPrefetch() {
 			break
 		}
 		if err := r.start(ctx, i); err != nil {
@@ -200,10 +209,7 @@ func (r *run) saturated() bool {
 
 // small reports whether an answer would have fit an extra request.
 func (r *run) small(answer *locuspb.RunRangeResponse) bool {
-	size := 0
-	for _, output := range answer.Outputs {
-		size += len(output)
-	}
+	size := outputBytes(answer.Outputs)
 	return answer.Bytes <= uint64(r.g.o.WorkBytes/smallWork) && size <= r.g.o.PageBytes/smallPage
 }
 

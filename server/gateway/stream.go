@@ -1,12 +1,14 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/server/internal/peers/leaseholder"
+	"github.com/locuskv/locus/udf"
 )
 
 // A stream is a run of a map function. Each answer of a range is a page of outputs. A page is used only if the whole
@@ -15,7 +17,8 @@ import (
 // or to this gateway in between.
 //
 // The leaseholder keeps nothing between two pages. A client that reads slowly blocks emit. No further pages are
-// requested then, and at most Parallel+1 pages of full size are buffered, those in flight included.
+// requested then, and at most Parallel+1 pages of full size are buffered, those in flight included. All but
+// one of them count against Options.PrefetchBytes, so many paused streams keep one page each.
 
 // ahead returns how many pages of an open segment may be buffered while another one is requested. Without key order
 // it is one for every segment. In key order it is one for the frontier, so that its next page is made while this one
@@ -27,10 +30,44 @@ func (r *run) ahead(s, frontier *segment) int {
 	return 0
 }
 
+// prefetchBytes returns what a number of pages count against Options.PrefetchBytes. Until the first page has arrived,
+// it assumes the worst. Pages beyond Parallel are small (see widening).
+func (r *run) prefetchBytes(pages int) int64 {
+	if !r.req.Stream || pages <= 1 {
+		return 0
+	}
+	full := min(pages, r.g.o.Parallel)
+	size := cmp.Or(r.largestPage, udf.MaxOutputBytes)
+	return int64(full-1)*size + int64(pages-full)*size/smallPage
+}
+
+// mayPrefetch takes the memory for one more page, if the gateway has it.
+func (r *run) mayPrefetch() bool {
+	bytes := r.prefetchBytes(r.inFlight + len(r.pages) + 1)
+	if bytes > 0 && r.g.prefetched.Load()-r.prefetched+bytes > r.g.o.PrefetchBytes {
+		return false
+	}
+	r.setPrefetched(bytes)
+	return true
+}
+
+func (r *run) setPrefetched(bytes int64) {
+	r.g.prefetched.Add(bytes - r.prefetched)
+	r.prefetched = bytes
+}
+
+func outputBytes(outputs [][]byte) (size int) {
+	for _, output := range outputs {
+		size += len(output)
+	}
+	return size
+}
+
 // buffer keeps a page until it is emitted.
 func (r *run) buffer(page *segment) {
 	page.status = buffered
 	page.of.pages++
+	r.largestPage = max(r.largestPage, int64(r.g.o.PageBytes), int64(outputBytes(page.outputs)))
 	r.pages = append(r.pages, page)
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
@@ -225,6 +226,44 @@ func TestSlowReaderBlocksTheProducers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each paused stream kept as many pages as it may have requests in flight.
+func TestU36PausedStreamsShareTheirPrefetching(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams, pageBytes = 20, 1 << 20
+		routes := []api.Route{kroute(1, "", "k0001", 1, 1), kroute(9, "k0008", "", 1, 9)}
+		for i := range 7 {
+			start, end := fmt.Sprintf("k%04d", i+1), fmt.Sprintf("k%04d", i+2)
+			routes = append(routes, kroute(ids.RangeID(i+2), start, end, 1, ids.StoreID(i+2)))
+		}
+		f := newFake(routes...)
+		want := f.manyRecords(9)
+		g := New(Options{Cluster: f, Clock: testClock(), PageBytes: pageBytes, PrefetchBytes: 16 * pageBytes})
+		var made atomic.Int64
+		f.before = func(*fake, *locuspb.RunRangeRequest) { made.Add(1) }
+
+		resume := make(chan struct{})
+		var running sync.WaitGroup
+		for range streams {
+			running.Go(func() {
+				var got streamed
+				err := g.Run(t.Context(), streamRequest(), fixed(&joinAll{}), func(m *locuspb.RunResponse) error {
+					<-resume
+					got.take(m)
+					return nil
+				})
+				assert.NoError(t, err)
+				assert.ElementsMatch(t, want, got.outputs)
+			})
+			synctest.Wait()
+		}
+		assert.Greater(t, made.Load(), int64(streams))
+		assert.LessOrEqual(t, made.Load(), int64(streams+16))
+		close(resume)
+		running.Wait()
+		require.Zero(t, g.prefetched.Load())
+	})
 }
 
 // TestStreamEnds: if emit fails, as it does when the client is gone, the calls to the leaseholders are cancelled and

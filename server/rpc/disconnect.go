@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"net"
 
 	"google.golang.org/grpc/credentials"
@@ -25,17 +26,28 @@ type disconnectable struct {
 
 func (d disconnectable) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := d.TransportCredentials.ServerHandshake(raw)
-	if err != nil || info.AuthType() != "tls" {
+	if err != nil {
 		return conn, info, err
 	}
-	return addressedConn{conn}, info, nil
+	life, end := context.WithCancel(context.Background())
+	return &addressedConn{Conn: conn, life: life, end: end}, info, nil
 }
 
-type addressedConn struct{ net.Conn }
+type addressedConn struct {
+	net.Conn
+	life    context.Context // ends when the connection is closed
+	end     context.CancelFunc
+	limited *limitedConn // nil if the server has no Limits
+}
 
-func (c addressedConn) RemoteAddr() net.Addr { return connAddr{c.Conn.RemoteAddr(), c.Conn} }
+func (c *addressedConn) RemoteAddr() net.Addr { return connAddr{c.Conn.RemoteAddr(), c} }
+
+func (c *addressedConn) Close() error {
+	defer c.end()
+	return c.Conn.Close()
+}
 
 type connAddr struct {
 	net.Addr
-	conn net.Conn
+	conn *addressedConn
 }

@@ -33,6 +33,8 @@ const (
 	// maxStreams bounds what one connection can have open; clients use one Batch stream and few calls. It exceeds a
 	// node's limit of subscriptions, each of which is a stream, because further calls would wait without an error.
 	maxStreams = 8192
+	// maxHeaders bounds the header of a call, which gRPC decodes before the caller is authenticated.
+	maxHeaders = 32 << 10
 
 	// A peer that answers no ping within pingTimeout counts as gone. Without pings, TCP would take minutes to notice.
 	pingAfter   = 10 * time.Second // gRPC's own minimum for clients
@@ -51,10 +53,11 @@ const (
 func ServerOptions(creds credentials.TransportCredentials) []grpc.ServerOption {
 	return append(limitAnswers(),
 		grpc.Creds(disconnectable{creds}),
-		grpc.ForceServerCodecV2(api.Codec()),
+		grpc.ForceServerCodecV2(countingCodec{api.ServerCodec()}),
 		grpc.MaxRecvMsgSize(maxReceived),
 		grpc.MaxSendMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
 		grpc.ReadBufferSize(ioBuffer),

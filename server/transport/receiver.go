@@ -40,6 +40,8 @@ type Receiver struct {
 	// Both are optional.
 	Frames *frames.Door
 	Turns  *turn.Turns
+	// OnBehind, unless nil, is called when a frame shows that this node's clock is far behind, as after a pause.
+	OnBehind func()
 
 	incoming  atomic.Int64
 	clockSkew atomic.Uint64
@@ -65,6 +67,9 @@ func (r *Receiver) deliver(frame *locuspb.RaftFrame) error {
 	// A clock that is too far ahead does not advance this one, but the messages are accepted all the same: refusing
 	// them would isolate the replicas (rule C4).
 	if err := r.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil {
+		if r.OnBehind != nil {
+			r.OnBehind()
+		}
 		if r.clockSkew.Add(1)%1024 == 1 {
 			r.Logger.Warn("a store's clock is too far ahead", "store", frame.FromStore, "error", err)
 		}

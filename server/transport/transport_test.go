@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -257,6 +258,8 @@ func TestFastClock(t *testing.T) {
 	store := &fakeStore{}
 	b := &book{}
 	n := serve(t, "127.0.0.1:0", "c", 2, store)
+	var behind atomic.Bool
+	n.receiver.OnBehind = func() { behind.Store(true) }
 	b.set(t, 2, n.address)
 	o := Options{ClusterID: "c", Self: 1, Dialer: b, Clock: hlc.NewClock(func() time.Time { return time.Now().Add(time.Hour) }, 0)}
 	tr := New(o)
@@ -264,6 +267,7 @@ func TestFastClock(t *testing.T) {
 	tr.Send(2, []*locuspb.RaftEnvelope{message(1, 8)})
 	waitFor(t, func() bool { return len(store.received()) == 1 })
 	require.Equal(t, uint64(1), n.receiver.ClockRefusals())
+	require.True(t, behind.Load())
 	require.Less(t, n.receiver.Clock.Now().Time(), time.Now().Add(time.Minute))
 }
 

@@ -21,3 +21,14 @@ func (p *Pool) begin() bool {
 }
 
 func (p *Pool) end() { p.requests.Add(-1) }
+
+// Borrow counts up to n requests that are no pages, and returns how many the pool allows. The caller must call Return.
+func (p *Pool) Borrow(n int) (allowed int) {
+	for allowed < n && p.begin() {
+		allowed++
+	}
+	return allowed
+}
+
+// Return ends n borrowed requests.
+func (p *Pool) Return(n int) { p.requests.Add(-int64(n)) }

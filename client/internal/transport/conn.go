@@ -26,6 +26,8 @@ const (
 	bufferSize   = 128 << 10
 	streamWindow = 4 << 20
 	connWindow   = 16 << 20
+	// nodeWindow replaces streamWindow in a node, which holds a window for each paused stream of its HTTP clients.
+	nodeWindow = 256 << 10
 )
 
 // DialTimeout bounds one attempt to connect to a node.
@@ -42,6 +44,8 @@ type ConnOptions struct {
 	// Spawn runs a task on a goroutine, or returns false if the client is closed. The owner cancels the task's context
 	// before it calls Close, and waits for the task afterwards. Only members and a Driver need it.
 	Spawn func(task func(context.Context)) bool
+	// InNode says that the client runs in the process of a node.
+	InNode bool
 }
 
 // Conns are the gRPC connections of a client, one per address, and its tunnels. They are safe for concurrent use.
@@ -67,12 +71,16 @@ func NewConns(o ConnOptions) *Conns {
 	c := &Conns{o: o}
 	c.mu.byAddr = make(map[string]*grpc.ClientConn)
 	c.mu.members = make(map[string]*member)
+	window := int32(streamWindow)
+	if o.InNode {
+		window = nodeWindow
+	}
 	c.opts = []grpc.DialOption{
 		grpc.WithTransportCredentials(c.o.Credentials),
 		grpc.WithContextDialer(c.dial),
 		grpc.WithReadBufferSize(0), // see bufferedConn
 		grpc.WithWriteBufferSize(bufferSize),
-		grpc.WithStaticStreamWindowSize(streamWindow),
+		grpc.WithStaticStreamWindowSize(window),
 		grpc.WithStaticConnWindowSize(connWindow),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage), grpc.ForceCodecV2(api.Codec())),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),

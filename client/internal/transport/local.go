@@ -49,9 +49,9 @@ func (l *link) passQueue(send rawclient.Send) {
 		l.waiting.Add(1 - int32(len(frame)))
 		for _, req := range frame {
 			d.mu.Lock()
-			caller := d.contextOf(req)
+			caller := d.callerOf(req)
 			d.mu.Unlock()
-			send(req, rawclient.Caller{Context: caller})
+			send(req, caller)
 		}
 		l.waiting.Add(-1)
 	}
@@ -63,12 +63,12 @@ func (l *link) setLocal(send rawclient.Send) {
 	l.local = send
 }
 
-// contextOf returns the context with which a request is awaited, or nil. REQUIRES: d.mu is held.
-func (d *Driver) contextOf(req *locuspb.Request) context.Context {
+// callerOf returns who awaits a request, if that is known. REQUIRES: d.mu is held.
+func (d *Driver) callerOf(req *locuspb.Request) rawclient.Caller {
 	if w, ok := d.core.TagOf(req.Id).(*waiter); ok {
-		return w.ctx
+		return w.caller
 	}
-	return nil
+	return rawclient.Caller{}
 }
 
 // handover is a request that the goroutine of an event passes to the node in this process by itself. If the node can
@@ -77,7 +77,7 @@ type handover struct {
 	link   *link
 	send   rawclient.Send
 	req    *locuspb.Request
-	caller context.Context
+	caller rawclient.Caller
 }
 
 // maxHandovers bounds the work that keeps a caller from noticing the end of its context. A table's row takes two
@@ -100,7 +100,7 @@ func (d *Driver) takeLocal(e *clientcore.Effects) (taken []handover) {
 			return false
 		}
 		s.OnLink(l.id)
-		taken = append(taken, handover{l, l.local, s.Request, d.contextOf(s.Request)})
+		taken = append(taken, handover{l, l.local, s.Request, d.callerOf(s.Request)})
 		return true
 	})
 	return taken
@@ -109,7 +109,8 @@ func (d *Driver) takeLocal(e *clientcore.Effects) (taken []handover) {
 // perform passes the request to the node. If the stream is full, the link's goroutine waits for room instead.
 func (h handover) perform() {
 	defer crashOnPanic()
-	sent := h.send(h.req, rawclient.Caller{Context: h.caller, Lends: true})
+	h.caller.Lends = true
+	sent := h.send(h.req, h.caller)
 	if !sent && h.link.enqueue(h.req) {
 		h.link.flush()
 	}

@@ -38,7 +38,7 @@ type tcpNode struct {
 	driver  *Driver
 	door    frames.Door
 	server  *grpc.Server
-	// midway, if set, is called once, when half of a response is written.
+	// midway, if set, is called once, when half of a response for the key "small" or "large" is written.
 	midway atomic.Pointer[func()]
 }
 
@@ -130,6 +130,10 @@ type haltingConn struct {
 }
 
 func (c haltingConn) Write(b []byte) (int, error) {
+	// The node also writes frames of gRPC, such as pings, on another connection.
+	if !bytes.Contains(b, valueOf("small")) && !bytes.Contains(b, largeValue[:10]) {
+		return c.Conn.Write(b)
+	}
 	midway := c.node.midway.Swap(nil)
 	if midway == nil {
 		return c.Conn.Write(b)

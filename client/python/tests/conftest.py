@@ -29,8 +29,8 @@ class Call:
         self.handler.wfile.write(f"HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}".encode())
         self.done.set_result(None)
 
-    def begin_events(self, text: str) -> None:
-        self.handler.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{text}".encode())
+    def begin_events(self, text: str, headers: str = "") -> None:
+        self.handler.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n{text}".encode())
 
 
 class Node(ThreadingHTTPServer):

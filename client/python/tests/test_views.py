@@ -28,6 +28,17 @@ def test_concurrent_first_reads_have_one_snapshot(node: Node) -> None:
     asyncio.run(main())
 
 
+def test_stream_leaves_a_node_whose_frequent_heartbeats_stop(node: Node) -> None:
+    with ThreadPoolExecutor() as threads, Locus(node.url, watch_idle_timeout=600) as db:
+        results = iter(db.subscribe("v"))
+        for n in (1, 2):
+            result = threads.submit(lambda: next(results))
+            call = node.receive("/subscribe/v")
+            assert call.handler.headers["Locus-Heartbeat"] == "1s"
+            call.begin_events(state(n), "Locus-Heartbeat: 1s\r\n")
+            assert result.result(PATIENCE) == n
+
+
 def test_slow_subscriber_skips_to_the_latest_state(node: Node) -> None:
     with ThreadPoolExecutor() as threads, Locus(node.url, max_requests=1) as db:
         subscription = db.subscribe("v", on_error=lambda _: second.handler.wfile.write(state(4).encode()))

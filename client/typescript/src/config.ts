@@ -14,9 +14,9 @@ export interface LocusOptions {
   tls?: Partial<Record<"ca" | "cert" | "key", string | Uint8Array | undefined>> | undefined;
   /** The time for a call with all its retries, or for the next result of a scan. The default is 30,000. */
   timeout?: number | undefined;
-  /** The time after which a silent node is left. It doubles after each round of the nodes. The default is 5,000. */
+  /** The time after which a silent node is left. It doubles after each round of the nodes. The default is 3,000. */
   attemptTimeout?: number | undefined;
-  /** The silence after which a watch reconnects. Nodes send a heartbeat every 15 s. The default is 40,000. */
+  /** The longest silence before a watch reconnects. Usually `attemptTimeout` ends it first. The default is 40,000. */
   watchIdleTimeout?: number | undefined;
   /** How many requests are sent at once, apart from streams, waits and renewals. Others wait. The default is 256. */
   maxRequests?: number | undefined;

@@ -28,7 +28,8 @@ export class Events implements AsyncDisposable {
     this.#unlisten = onAbort([signal], () => this.#stop.abort(signal?.reason));
     if (signal?.aborted) this.#stop.abort(signal.reason);
 
-    const request = () => ({ ...first, headers: { ...first.headers, "last-event-id": this.lastID } });
+    const headers = { ...first.headers, "locus-heartbeat": "1s" };
+    const request = () => ({ ...first, headers: { ...headers, "last-event-id": this.lastID } });
     const read = (attempt: HTTPAttempt) => this.#read(attempt, silence);
     this.stream = transport.stream({ request, read, resume: "until closed" }, { signal: this.#stop.signal, timeout });
   }

@@ -6,6 +6,9 @@ import { errorOf, type LocusError } from "./errors.js";
 import { maxWait, type Retry } from "./retry.js";
 import { after, onAbort } from "./waiting.js";
 
+/** A node that answers with the header Locus-Heartbeat sends something every second. */
+const threeHeartbeats = 3_000;
+
 /** An attempt by HTTP, on a connection that has no other request meanwhile. */
 export class HTTPAttempt extends Attempt {
   readonly #outgoing: http.ClientRequest;
@@ -55,6 +58,9 @@ export class HTTPAttempt extends Attempt {
     if (response.statusCode !== 200) await this.body();
     this.#incoming = response;
     this.emitWarnings();
+    if (silence && response.headers["locus-heartbeat"]) {
+      silence = Math.min(silence, Math.max(this.retry.attemptTimeout, threeHeartbeats));
+    }
     response.socket?.unref(); // The timer of a waiting reader keeps the process alive, but an abandoned stream does not.
     const chunks: AsyncIterator<string> = response.setEncoding("utf8")[Symbol.asyncIterator]();
     let rest = "";

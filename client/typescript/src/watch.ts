@@ -22,7 +22,7 @@ export interface WatchOptions extends Span, RequestOptions {
   position?: string | undefined;
   /** Adds the replaced value to each change. */
   previous?: boolean | undefined;
-  /** Also reports a delete when an expired record is removed. */
+  /** Reports a delete when an expired record is removed. The default is true, or the setting of `position`. */
   expiries?: boolean | undefined;
   /** Is called during the iteration when all changes up to a timestamp have been yielded. */
   onResolved?: (timestamp: Timestamp) => void;

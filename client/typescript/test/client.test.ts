@@ -459,3 +459,15 @@ test("waits for jobs and locks outlast their keys", async (t) => {
   assert.equal(await db.queue("q").claim(), undefined);
   assert.ok((await db.lock("l", { wait: 0 })).held);
 });
+
+test("a stream leaves a node whose frequent heartbeats stop", { timeout: 30_000 }, async (t) => {
+  const asked: unknown[] = [];
+  const url = await serve(t, (_, __, response) => {
+    const n = asked.push(response.req.headers["locus-heartbeat"]);
+    response.setHeader("locus-heartbeat", "1s").write(state(n));
+  });
+  // Without the heartbeats, the subscription would wait for ever.
+  await using db = new Locus({ url, watchIdleTimeout: Infinity });
+  for await (const result of db.subscribe("v", 1)) if (result === 2) break;
+  assert.deepEqual(asked, ["1s", "1s"]);
+});

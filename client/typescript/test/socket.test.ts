@@ -66,6 +66,7 @@ async function serve(t: TestContext, stores: number[], script = (call: Call): un
           const [id, headAt] = [message.readUInt32BE(end), end + 14];
           const bodyAt = headAt + message.readUInt32BE(end + 6);
           end = bodyAt + message.readUInt32BE(end + 10);
+          if (id === 0xffffffff) continue; // the client's clock
           const reply = (body: string, status = 200, head = "") => {
             send(frame(id, 0, "", body.slice(0, 2)));
             send(frame(id, 0, "", body.slice(2)), frame(id, status, head, ""));
@@ -221,8 +222,20 @@ test("a silent socket is left after one timeout, or after its calls were aborted
   skip(1000);
   await until(t, async () => (await db.call("probe")) === 0);
   await assert.rejects(db.call("f", 1, { signal: abort.signal }), { code: "aborted" });
-  skip(5001);
+  skip(3001);
   assert.equal(await db.call("probe"), "http");
+});
+
+test("a call leaves a silent socket after 3 s by default", { timeout }, async (t) => {
+  const received = Promise.withResolvers<unknown>();
+  const node = await serve(t, [1], received.resolve);
+  const db = await connect(t, node.url);
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const call = db.call("f");
+  await received.promise;
+  t.mock.timers.tick(3_000);
+  t.mock.timers.reset();
+  assert.equal(await call, "http");
 });
 
 test("a call that times out or lacks room leaves the socket to the calls that work", { timeout }, async (t) => {

@@ -40,7 +40,7 @@ type Options struct {
 	OnStep func(string) // is called before each step; it may be nil
 	// OnMigration is called when a migration of about so many rows runs. It may be nil. The deploy then reports how many
 	// rows have been visited, and finally calls end.
-	OnMigration func(name string, rows int64) (report func(visited int64), end func())
+	OnMigration func(name string, rows int64) (report func(visited int64, waitsFor string), end func())
 }
 
 // Plan describes a deploy in words for people. It has no steps if the app is up to date.

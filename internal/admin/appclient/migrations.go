@@ -29,6 +29,8 @@ const (
 	MigrationRunning = "running"
 	MigrationPaused  = "paused"
 	MigrationDone    = "done"
+	// MigrationWaiting means that something holds the migration up, such as a full disk. It goes on by itself.
+	MigrationWaiting = "waiting"
 	// MigrationLost means that the migration has begun, but that no job knows which rows it has visited.
 	MigrationLost = "lost"
 )
@@ -43,6 +45,8 @@ type Migration struct {
 	Changed uint64 `json:"changed"`         // the rows for which the migration has written something
 	Row     string `json:"row,omitempty"`   // the primary key of the row at which it has failed
 	Error   string `json:"error,omitempty"` // why it has failed
+	// WaitsFor is the reason for the state MigrationWaiting.
+	WaitsFor string `json:"waits_for,omitempty"`
 
 	record  migrationRecord
 	version uint32 // of the function that its job calls
@@ -134,8 +138,11 @@ func readMigration(ctx context.Context, db *client.DB, app string, item client.I
 
 // Unfinished reports whether the migration has a job that can continue.
 func (m *Migration) Unfinished() bool {
-	return m.State == MigrationRunning || m.State == MigrationPaused
+	return m.active() || m.State == MigrationPaused
 }
+
+// active reports whether the migration goes on by itself.
+func (m *Migration) active() bool { return m.State == MigrationRunning || m.State == MigrationWaiting }
 
 // follow takes the state of a migration from its job.
 func (m *Migration) follow(app string, j client.JobStatus) {
@@ -143,6 +150,10 @@ func (m *Migration) follow(app string, j client.JobStatus) {
 		client.JobRunning: MigrationRunning, client.JobPaused: MigrationPaused, client.JobSucceeded: MigrationDone,
 	}
 	m.State = cmp.Or(states[j.State], MigrationLost)
+	m.WaitsFor = ""
+	if m.State == MigrationRunning && len(j.WaitsFor) > 0 {
+		m.State, m.WaitsFor = MigrationWaiting, strings.Join(j.WaitsFor, "; ")
+	}
 	m.Visited, m.Changed = j.Visited, j.Changed
 	m.version = j.Version
 
@@ -167,7 +178,7 @@ func (d *deploy) planMigrations() error {
 		job := d.db.Job(m.record.Job)
 		declared := d.code.Migrates(m.Name)
 		current := declared && m.version == d.versionOf(*d.code.Function(m.Name)).Version
-		if m.State == MigrationRunning && !current {
+		if m.active() && !current {
 			d.add(pausing, "pause migration "+m.Name, func(ctx context.Context) error {
 				d.paused = append(d.paused, m.Name)
 				return pauseUnlessEnded(ctx, job)
@@ -194,7 +205,7 @@ func (d *deploy) planMigrations() error {
 // there are none.
 func (d *deploy) runningMigrations(separator string) (text string) {
 	for _, m := range d.migrations {
-		if m.State == MigrationRunning && !slices.Contains(d.paused, m.Name) {
+		if m.active() && !slices.Contains(d.paused, m.Name) {
 			text += separator + "migration " + m.Name + " is still running"
 		}
 	}
@@ -335,7 +346,7 @@ func (d *deploy) await(ctx context.Context, job *client.Job, m *Migration) error
 		return err
 	}
 
-	report := func(int64) {}
+	report := func(int64, string) {}
 	if d.OnMigration != nil {
 		var end func()
 		report, end = d.OnMigration(m.Name, rows)
@@ -349,9 +360,9 @@ func (d *deploy) await(ctx context.Context, job *client.Job, m *Migration) error
 		}
 		m.follow(d.name, j)
 		share := min(float64(j.Visited)/float64(max(keys, 1)), 1)
-		report(int64(share * float64(rows)))
+		report(int64(share*float64(rows)), m.WaitsFor)
 
-		if m.State != MigrationRunning {
+		if !m.active() {
 			return nil
 		}
 		if err := retry.Sleep(ctx, 200*time.Millisecond); err != nil {

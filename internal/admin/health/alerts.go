@@ -56,13 +56,16 @@ func Doubt(s client.Status, nodes []client.NodeInfo) client.Status {
 	return s
 }
 
-// exhaustedText names the limits at which all users are refused, or changes are going to be lost. It is empty if there are none.
+// exhaustedText names the limits at which all users are refused, or changes are going to be lost, and the nodes
+// that are over their memory budget. It is empty if there are none.
 func exhaustedText(nodes []client.NodeInfo) string {
 	var out []string
 	for _, n := range alerting(nodes) {
 		for _, l := range n.Alerts.Limits {
 			if l.Name == share.UnreadBytes {
 				out = append(out, "unread changes are using up their budget")
+			} else if l.Name == share.Memory {
+				out = append(out, fmt.Sprintf("s%d is over its memory budget", n.Store))
 			} else if l.Object == "" && l.Used >= l.Max {
 				out = append(out, "the limit of "+l.Name+" is reached")
 			} else if l.Name == share.HeldBytes {
@@ -106,6 +109,9 @@ func limits(nodes []client.NodeInfo) (lines []string) {
 		}
 		if l.Name == share.Mappings {
 			line += "; a node stops at this limit, so raise the sysctl on its machine, which needs no restart"
+		}
+		if l.Name == share.Memory {
+			line += `; the node may get killed: raise --memory, or find its busiest clients with "locus activity"`
 		}
 		if l.Name == share.Backlog {
 			line = fmt.Sprintf(`the tasks of %s are overdue, and at least %d wait; if it multiplies itself, `+

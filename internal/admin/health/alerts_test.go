@@ -41,6 +41,13 @@ func TestLimits(t *testing.T) {
 	require.Equal(t, "the limit of holds is reached", Missing(healthy, nodes))
 }
 
+func TestANodeOverItsMemoryBudgetIsNotHealthy(t *testing.T) {
+	over := client.LimitUse{Name: "bytes of memory", Used: 5e9, Max: 1e9}
+	nodes := []client.NodeInfo{{Store: 2, State: "up", Alerts: &client.NodeAlerts{Limits: []client.LimitUse{over}}}}
+	require.Equal(t, "s2 is over its memory budget", Missing(healthy, nodes))
+	require.Contains(t, limits(nodes)[0], "bytes of memory: 5.0 GB of 1.0 GB, reported by s2; the node may get killed")
+}
+
 func TestFailed(t *testing.T) {
 	require.Empty(t, Failed("the list of jobs", &client.InvalidArgumentError{Reason: "the cluster runs an earlier release"}))
 	require.Equal(t, "the list of jobs could not be read (context deadline exceeded)", Failed("the list of jobs", context.DeadlineExceeded))

@@ -135,7 +135,7 @@ func search[T interface{ ref() Ref }](ctx context.Context, db *client.DB, f Filt
 	if err != nil {
 		return nil, false, err
 	}
-	level := client.Linearizable()
+	level := client.FreshSnapshot()
 	if len(places) > maxWoken {
 		level = client.Eventual()
 	}

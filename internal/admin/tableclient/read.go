@@ -18,7 +18,8 @@ import (
 const shortPatience = time.Second
 
 // Get returns the row with a primary key, or with values in a unique index, as of the timestamp at. If at is 0, the
-// read is linearizable.
+// read is linearizable. A fresh snapshot is enough for that, because all writes that can change the result conflict with
+// each other, so that their timestamps follow real time.
 func Get(
 	ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any,
 ) (row *tables.Row, err error) {
@@ -92,7 +93,8 @@ func getDirectly(ctx context.Context, db *client.DB, t *tables.Table, key []any)
 
 	ctx, cancel := context.WithTimeout(ctx, shortPatience)
 	defer cancel()
-	items, err := db.Keyspace(t.Keyspaces()[0]).GetMany(ctx, wanted)
+	// A snapshot is linearizable here: each write of the row reads the definition, so their timestamps follow real time.
+	items, err := db.Keyspace(t.Keyspaces()[0]).GetMany(ctx, wanted, client.FreshSnapshot())
 	if err != nil {
 		t.Forget()
 		return nil, errNotFetched

@@ -28,6 +28,8 @@ type Machine interface {
 	Now() time.Time
 	// Monotonic reads a clock that cannot be set, and that goes on while the machine sleeps. It is never 0.
 	Monotonic() time.Duration
+	// ID is equal for programs whose clocks stop together, as when a hypervisor pauses their machine. 0: it is not known.
+	ID() uint64
 	// Crashed reports whether a test has crashed the machine. A node on it must then end without saving anything.
 	Crashed() bool
 }
@@ -73,14 +75,18 @@ func Skewed(offset time.Duration) Machine { return system{offset} }
 
 // IsReal reports whether n is the network of the operating system.
 func IsReal(n Network) bool {
-	_, ok := n.(system)
-	return ok
+	switch n.(type) {
+	case system, *virtual:
+		return true
+	}
+	return false
 }
 
 type system struct{ offset time.Duration }
 
 func (s system) Now() time.Time         { return time.Now().Add(s.offset) }
 func (system) Monotonic() time.Duration { return boottime.Now() }
+func (system) ID() uint64               { return systemID() }
 func (system) Crashed() bool            { return false }
 
 func (system) Listen(address string) (Listener, error) {

@@ -10,6 +10,10 @@
 // "METHOD /path?query", followed by a line "Name: value" for each header. A frame without a head cancels the request
 // with its id, which still gets a reply.
 //
+// A client's message may begin with its clock, which spares its reads a quorum (package witness). That is a frame with the
+// id ClockID and no head. Its body is the client's monotonic time in nanoseconds, as a u64, and its kernel's boot ID. The time
+// must be taken after all requests of the message were made, and one socket must carry the clock of one program only.
+//
 // A reply is a series of frames with the id of its request, whose bodies form the body of the response. The last frame
 // has the HTTP status, and its head has a line "name: value" for each header. The other frames have status 0.
 // A response that fails halfway ends with status 520 and no headers, and its body is incomplete.
@@ -31,6 +35,8 @@ const (
 	MaxMessage = 256 << 10
 	// PrefixLen is the number of bytes before the first frame in a node's message.
 	PrefixLen = 24
+	// ClockID is the id of the frame with a client's clock. No request may have it.
+	ClockID = math.MaxUint32
 
 	headerLen = 14
 )
@@ -69,6 +75,14 @@ func Cut(frames []byte) (first Frame, rest []byte, _ error) {
 	}
 	first = Frame{order.Uint32(frames), order.Uint16(frames[4:]), frames[headerLen:headEnd], frames[headEnd:end]}
 	return first, frames[end:], nil
+}
+
+// Clock returns the time and the boot ID in a frame with ClockID. The ID is empty if the frame has none.
+func (f Frame) Clock() (monotonic int64, bootID string) {
+	if len(f.Body) < 8 {
+		return 0, ""
+	}
+	return int64(order.Uint64(f.Body)), string(f.Body[8:])
 }
 
 // Stamp fills in the prefix of a node's message.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 )
 
@@ -14,9 +15,12 @@ import (
 type Trace struct {
 	// OnWait, if not nil, is called before a goroutine blocks until a response arrives. It must not block.
 	OnWait func()
+	// Witness, if not nil, is the witness of the frontend's request (rule D15).
+	Witness *locuspb.Witness
 
-	store atomic.Uint64
-	field atomic.Pointer[string]
+	witnessTaken atomic.Bool
+	store        atomic.Uint64
+	field        atomic.Pointer[string]
 }
 
 type key struct{}
@@ -35,6 +39,15 @@ func (t *Trace) Waits() {
 	if t != nil && t.OnWait != nil {
 		t.OnWait()
 	}
+}
+
+// TakeWitness returns the witness for the first operation of a request, or the first batch of them. Later ones get none,
+// because they may have to hold at a later time than the first, as a validation does.
+func (t *Trace) TakeWitness() *locuspb.Witness {
+	if t == nil || t.Witness == nil || t.witnessTaken.Swap(true) {
+		return nil
+	}
+	return t.Witness
 }
 
 // Served reports the store that has responded to an operation, or 0 if none has.

@@ -105,8 +105,12 @@ func (c *Core) clockIsFresh() bool { return c.clock != 0 && c.now-c.clockAt <= c
 func (c *Core) locusClock() hlc.Timestamp { return c.Clock(c.now) }
 
 // Future says whether a timestamp, which a node refused because it is ahead of the node's clock, is so far ahead that
-// neither a short wait nor another node would help.
+// neither a short wait nor another node would help. One that Locus has issued is not: the node's own clock is behind
+// then, and its reply may have set back the client's estimate.
 func (c *Core) Future(now Instant, ts hlc.Timestamp, maxOffset time.Duration) bool {
+	if ts <= c.token {
+		return false
+	}
 	return c.clock != 0 && ts > c.clock.Add(now-c.clockAt+maxOffset+maxClockWait)
 }
 

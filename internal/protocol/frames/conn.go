@@ -12,6 +12,9 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/locuskv/locus/internal/base/protolimit"
+	"github.com/locuskv/locus/internal/protocol/inbound"
 )
 
 const (
@@ -40,6 +43,11 @@ type Conn struct {
 	conn   net.Conn // above TLS
 	socket *socket  // below TLS
 	in     *bufio.Reader
+	// limited is set at a node's end, which checks a message before it decodes it.
+	limited bool
+	// meter counts a client's long frames, each until the next one is asked for. It is nil at other ends.
+	meter   *inbound.Call
+	metered int
 
 	body   *bytes.Buffer    // what has arrived of the next frame; nil before its header
 	unread io.LimitedReader // the rest of that frame
@@ -71,6 +79,10 @@ func (c *Conn) Recv(m Message) error {
 // read reads one frame, or continues with one. Its buffer grows as the bytes arrive, and not by what the header claims.
 func (c *Conn) read(m Message) (size int, err error) {
 	if c.body == nil {
+		if c.metered > 0 {
+			c.meter.Add(-c.metered)
+			c.metered = 0
+		}
 		header, err := c.in.Peek(headerLen)
 		if err != nil {
 			return 0, err
@@ -78,6 +90,9 @@ func (c *Conn) read(m Message) (size int, err error) {
 		c.unread = io.LimitedReader{R: c.in, N: int64(binary.BigEndian.Uint32(header))}
 		if c.unread.N > MaxMessage {
 			return 0, fmt.Errorf("a frame has %d bytes, and the limit is %d", c.unread.N, MaxMessage)
+		}
+		if c.meter != nil && c.unread.N > readBuffer {
+			c.unread.R = meteredReader{c}
 		}
 		_, _ = c.in.Discard(headerLen) // the bytes are buffered
 		c.body = buffers.Get().(*bytes.Buffer)
@@ -90,7 +105,25 @@ func (c *Conn) read(m Message) (size int, err error) {
 	body := c.body
 	c.body = nil
 	defer buffers.Put(body)
+	if c.limited {
+		if err := protolimit.Check(m, body.Bytes(), true); err != nil {
+			return 0, err
+		}
+	}
 	return body.Len(), m.UnmarshalVT(body.Bytes()) // it copies what it keeps
+}
+
+// meteredReader reads a long frame in parts, each when the node has room for it.
+type meteredReader struct{ *Conn }
+
+func (r meteredReader) Read(b []byte) (int, error) {
+	if !r.meter.Await() {
+		return 0, net.ErrClosed
+	}
+	n, err := r.in.Read(b[:min(len(b), 2*readBuffer)])
+	r.meter.Add(n)
+	r.metered += n
+	return n, err
 }
 
 // Expect tells the next Recv that a message is about to arrive, so it may poll briefly before it sleeps. Only the reader

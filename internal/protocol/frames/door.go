@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/locuskv/locus/internal/protocol/inbound"
 )
 
 const (
@@ -156,6 +158,8 @@ func (d *Door) admit(conn net.Conn, s *socket) error {
 	}
 	s.patience = maxSilence
 	stream.offered = newConn(conn, s)
+	stream.offered.limited = true
+	stream.offered.meter = inbound.CallOf(stream.call.Context())
 	context.AfterFunc(stream.call.Context(), stream.offered.close)
 	return credentials.ErrConnDispatched
 }

@@ -117,7 +117,12 @@ func TestPositions(t *testing.T) {
 	got, origin, _ = DecodeIn(withTypes)
 	require.Equal(t, sample, got)
 	require.Equal(t, typed, origin)
-	body[0] = 4
+	withExpiries := sample.EncodeIn(Origin{Cluster: "id", Expiries: true})
+	require.Equal(t, sealed(append([]byte("\x04\x02id\x00"), body[1:]...)), withExpiries)
+	got, origin, _ = DecodeIn(withExpiries)
+	require.Equal(t, sample, got)
+	require.True(t, origin.Expiries)
+	body[0] = 5
 	_, err := Decode(sealed(body))
 	require.ErrorIs(t, err, ErrNewer)
 }

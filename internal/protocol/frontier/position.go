@@ -15,7 +15,7 @@ import (
 
 // A position is an encoded frontier (docs/internals/format.md):
 //
-//	u8 format | from format 2: bytes cluster | in format 3: types | bytes start | pieces | u32 CRC-32C of all before
+//	u8 format | from format 2: bytes cluster | from format 3: types | bytes start | pieces | u32 CRC-32C of all before
 //	types: uvarint count | for each field: bytes name | bytes type
 //	piece: u8 existing | u64 done | bytes end
 //
@@ -24,12 +24,14 @@ const (
 	formatPlain     = 1
 	formatOfCluster = 2
 	formatWithTypes = 3
+	formatExpiries  = 4 // like format 3, for a watch that delivers expiries; it needs version.SafeDefaults
 )
 
 // Origin is what all positions of a watch keep from its beginning.
 type Origin struct {
-	Cluster string            // in any other cluster, the timestamps mean nothing
-	Types   map[string]string // the declared types by which its condition compares fields
+	Cluster  string            // in any other cluster, the timestamps mean nothing
+	Types    map[string]string // the declared types by which its condition compares fields
+	Expiries bool              // a watch that resumes delivers expiries without being asked to
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -47,8 +49,11 @@ func (f Frontier) Encode() []byte { return f.EncodeIn(Origin{}) }
 func (f Frontier) EncodeIn(o Origin) []byte {
 	out := []byte{formatPlain}
 	switch {
-	case len(o.Types) > 0:
+	case len(o.Types) > 0 || o.Expiries:
 		out = wire.AppendBytes([]byte{formatWithTypes}, []byte(o.Cluster))
+		if o.Expiries {
+			out[0] = formatExpiries
+		}
 		out = binary.AppendUvarint(out, uint64(len(o.Types)))
 		for _, name := range slices.Sorted(maps.Keys(o.Types)) {
 			out = wire.AppendBytes(wire.AppendBytes(out, []byte(name)), []byte(o.Types[name]))
@@ -88,12 +93,12 @@ func DecodeIn(position []byte) (f Frontier, o Origin, err error) {
 		return nil, Origin{}, ErrDamaged
 	}
 	r := wire.NewReader(position[:n], ErrDamaged)
-	switch r.Byte() {
+	switch format := r.Byte(); format {
 	case formatPlain:
 	case formatOfCluster:
 		o.Cluster = string(r.Bytes())
-	case formatWithTypes:
-		o = Origin{Cluster: string(r.Bytes()), Types: map[string]string{}}
+	case formatWithTypes, formatExpiries:
+		o = Origin{Cluster: string(r.Bytes()), Types: map[string]string{}, Expiries: format == formatExpiries}
 		for n := r.Uvarint(); n > 0 && !r.Failed(); n-- {
 			name, declared := r.Bytes(), r.Bytes()
 			if !utf8.Valid(name) || !utf8.Valid(declared) { // a request could not carry them

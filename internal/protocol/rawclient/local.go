@@ -28,6 +28,8 @@ type Send func(*locuspb.Request, Caller) bool
 type Caller struct {
 	// Context ends when the caller gives up. It may be nil.
 	Context context.Context
+	// Witness, if not nil, may vouch for a lease (calltrace.Trace.TakeWitness).
+	Witness *locuspb.Witness
 	// Lends says that the goroutine that sends the request has nothing else to do. The node may use it for a few
 	// milliseconds of work, but must not make it wait.
 	Lends bool

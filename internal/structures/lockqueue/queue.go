@@ -54,6 +54,12 @@ type Pause struct {
 	Until    uint64 `json:"until"`
 }
 
+// Joins reports whether an argument of the function may add an entry to the queue.
+func Joins(argument []byte) bool {
+	var r Request
+	return json.Unmarshal(argument, &r) == nil && (r.Op == Join || r.Op == Try)
+}
+
 // AsCopy decodes an argument of the function if it is a Copy. It takes no time for the other operations.
 func AsCopy(argument []byte) (r Request, ok bool) {
 	ok = bytes.HasPrefix(argument, []byte(`{"op":"`+Copy+`"`)) && json.Unmarshal(argument, &r) == nil

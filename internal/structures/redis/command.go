@@ -71,7 +71,7 @@ func Lookup(name []byte) *Command {
 }
 
 // Lower returns the name of a command or an option in small letters.
-func Lower(name []byte) string { return string(appendLower(nil, name)) }
+func Lower(name []byte) string { return string(appendLower(make([]byte, 0, len(name)), name)) }
 
 // appendLower knows the letters of ASCII only, as Redis does.
 func appendLower(dst, name []byte) []byte {

@@ -15,9 +15,11 @@ const Function = "locus.redis"
 
 // Request has one command, or those of a transaction. If its keys are in one group, it can be the argument of the function.
 type Request struct {
-	V3       bool // the version of the answers; see Answer
-	Watched  []Watched
-	Commands [][][]byte
+	V3 bool // the version of the answers; see Answer
+	// Pipelined says that the commands are no transaction, so that each is a change of its own. Each writes at most one key.
+	Pipelined bool
+	Watched   []Watched
+	Commands  [][][]byte
 }
 
 // Watched is a key whose record must be the one that was written at a timestamp. Otherwise the transaction does nothing.
@@ -30,7 +32,13 @@ type Watched struct {
 const MaxRequestBytes = 2 * keys.MaxWriteBytes
 
 // Flags at the beginning of a request. A node refuses those that it does not know.
-const flagV3 = 1
+const (
+	flagV3        = 1
+	flagPipelined = 2
+)
+
+// IsPipelined reports whether an encoded request is Pipelined.
+func IsPipelined(b []byte) bool { return len(b) > 0 && b[0]&flagPipelined != 0 }
 
 // ErrRequest says that a request has another form than this program knows.
 var ErrRequest = errors.New("redis: the request can't be read: its sender may run a newer release")
@@ -72,6 +80,9 @@ func (r *Request) Encode() []byte {
 	if r.V3 {
 		b[0] = flagV3
 	}
+	if r.Pipelined {
+		b[0] |= flagPipelined
+	}
 	b = binary.AppendUvarint(b, uint64(len(r.Watched)))
 	for _, w := range r.Watched {
 		b = binary.LittleEndian.AppendUint64(wire.AppendBytes(b, w.Key), w.Written)
@@ -93,14 +104,14 @@ func DecodeRequest(b []byte) (r Request, err error) {
 	}
 	d := wire.NewReader(b, ErrRequest)
 	flags := d.Byte()
-	if flags&^flagV3 != 0 {
+	if flags&^(flagV3|flagPipelined) != 0 {
 		return r, ErrRequest
 	}
-	r.V3 = flags&flagV3 != 0
-	for range d.Count(1) {
+	r.V3, r.Pipelined = flags&flagV3 != 0, IsPipelined(b)
+	for range d.Count(9) { // a length and a timestamp
 		r.Watched = append(r.Watched, Watched{Key: d.Bytes(), Written: d.LittleUint64()})
 	}
-	for range d.Count(1) {
+	for range d.Count(4) { // a count, and a name with its length
 		args := make([][]byte, d.Count(1))
 		for i := range args {
 			args[i] = d.Bytes()

@@ -224,16 +224,15 @@ func TestBackgroundProceduresRunOnce(t *testing.T) {
 }
 
 // The changes that wait share transactions, also in a protected keyspace with tuple keys. On links with a round trip of
-// 2 ms, a transaction for each change would take six seconds.
+// 2 ms, a transaction for each change would take six seconds. Each call writes a key of its own, because two writes of one
+// key never share a transaction.
 func TestATriggerBatchesItsChanges(t *testing.T) {
-	sum := locustest.Functions(udf.Procedure("sum", func(_ context.Context, tx txn.Tx, c udf.Change) (bool, error) {
+	number := locustest.Functions(udf.Procedure("number", func(_ context.Context, tx txn.Tx, c udf.Change) (bool, error) {
 		key, err := tuple.Unpack(c.Key)
 		if err != nil {
 			return false, err
 		}
-		old, _, err := tx.Get("out", []byte("sum"))
-		n, _ := strconv.ParseInt(string(old), 10, 64)
-		return true, errors.Join(err, tx.Put("out", []byte("sum"), strconv.AppendInt(nil, n+key[1].(int64), 10)))
+		return true, tx.Put("out", fmt.Append(nil, key[1]), []byte("seen"))
 	}, udf.Keyspaces("out")))
 	inWorld(t, func(w *world) {
 		ctx, box := w.Context(), w.DB.Keyspace("box")
@@ -241,7 +240,7 @@ func TestATriggerBatchesItsChanges(t *testing.T) {
 		for i, n := range w.Nodes {
 			w.Link(n, w.Nodes[(i+1)%3]).Delay(time.Millisecond)
 		}
-		w.trigger(w.DB, "sum", client.Trigger{On: box.All(), Run: "sum"})
+		w.trigger(w.DB, "number", client.Trigger{On: box.All(), Run: "number"})
 		_, err := w.DB.Transact(ctx, func(tx *client.Tx) (err error) {
 			for i := 0; i < 1000 && err == nil; i++ {
 				err = tx.Portable().(txn.Writer).Write(txn.Write{Keyspace: "box", Key: tuple.MustPack("\xff", i), Value: []byte("{}"), ByTable: true})
@@ -250,9 +249,12 @@ func TestATriggerBatchesItsChanges(t *testing.T) {
 		})
 		require.NoError(w, err)
 		began := time.Now()
-		w.await("sum", "499500")
+		w.await("999", "seen")
 		require.Less(w, time.Since(began), time.Second)
-	}, locustest.Nodes(3), sum)
+		for i := range 1000 {
+			require.Equal(w, "seen", w.get(w.out, strconv.Itoa(i)))
+		}
+	}, locustest.Nodes(3), number)
 }
 
 // The messages of a batch are sent from the homes of their calls, so they keep the order of each key.

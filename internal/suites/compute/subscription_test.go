@@ -302,6 +302,29 @@ func TestASubscriptionLeavesItsNode(t *testing.T) {
 	}, locustest.Nodes(3))
 }
 
+// A frozen node closes no connection, and the keepalive of gRPC takes 15 s to find that out.
+func TestSubscriptionsLeaveASilentNodeSoon(t *testing.T) {
+	withLive(t, func(t *testing.T, l live) {
+		var viewers []*viewer
+		for range 9 {
+			viewers = append(viewers, l.subscribe(l.DB, keysShown("a")).reaches(""))
+		}
+		require.Zero(t, l.runsFor(func() { time.Sleep(10 * time.Second) }), "they stay on nodes that answer")
+
+		n := l.Nodes[slices.IndexFunc(l.Nodes, func(n *locustest.Node) bool { return l.metric("subscriptions", n) > 1 })]
+		others := slices.DeleteFunc(slices.Clone(l.Nodes), func(other *locustest.Node) bool { return other == n })
+		l.ClientLink(n).Cut()
+		l.Partition(n)
+		time.Sleep(3500 * time.Millisecond)
+		require.Equal(t, len(viewers), l.metric("subscriptions", others...))
+
+		l.put("a", "after")
+		for _, v := range viewers {
+			v.reaches("after")
+		}
+	}, locustest.Nodes(3))
+}
+
 // Without its lease, a node waits for the placement driver before it runs a registered function.
 func TestASubscriptionLeavesANodeWithoutALease(t *testing.T) {
 	withLive(t, func(t *testing.T, l live) {

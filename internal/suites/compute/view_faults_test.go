@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"iter"
 	"net/http"
 	"os"
@@ -116,12 +117,20 @@ func TestHTTPSubscriptionsHaveTheirOwnLimit(t *testing.T) {
 			line, _ := bufio.NewReader(resp.Body).ReadString('\n')
 			require.Equal(t, http.StatusOK, resp.StatusCode, line)
 		}
-		for range 1500 { // more than the requests of all users together
-			open("/v1/subscribe/show")
+		for i := range 4096 { // more than the requests of all users together
+			open(fmt.Sprintf(`/v1/subscribe/show?argument={"Keys":["%d"]}`, i))
 		}
-		require.Equal(t, 1500, l.metric("subscriptions"))
+		require.Equal(t, 4096, l.metric("subscriptions"))
 		open("/v1/watch/live")
 		open("/v1/keyspaces")
+
+		resp, err := web.Get(fmt.Sprint("http://", l.Nodes[0].HTTPAddr(), "/v1/subscribe/show"))
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+		refusal, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		require.Contains(t, string(refusal), "the limit of 4096 HTTP subscriptions")
 	})
 }
 
@@ -137,6 +146,27 @@ func TestASubscriptionWithoutABodyLasts(t *testing.T) {
 			require.True(t, lines.Scan(), lines.Err())
 			require.NotContains(t, lines.Text(), "failure")
 			require.LessOrEqual(t, time.Since(began), 5*time.Second, "the clients rely on these heartbeats")
+		}
+	})
+}
+
+func TestAStreamHasFrequentHeartbeatsOnRequest(t *testing.T) {
+	withLive(t, func(t *testing.T, l live) {
+		for _, path := range []string{"/v1/subscribe/show", "/v1/watch/live"} {
+			req, err := http.NewRequest(http.MethodGet, "http://"+l.Nodes[0].HTTPAddr()+path, nil)
+			require.NoError(t, err)
+			req.Header.Set("Locus-Heartbeat", "1s")
+			resp, err := simnet.HTTPClient(t).Do(req)
+			require.NoError(t, err)
+			defer resp.Body.Close()
+			require.Equal(t, "1s", resp.Header.Get("Locus-Heartbeat"))
+
+			lines := bufio.NewScanner(resp.Body)
+			for range 10 {
+				began := time.Now()
+				require.True(t, lines.Scan(), lines.Err())
+				require.LessOrEqual(t, time.Since(began), time.Second, path)
+			}
 		}
 	})
 }

@@ -34,7 +34,12 @@ func newFenceTest(t *testing.T, replicas int) *fenceTest {
 	}
 	require.NoError(t, c.DB.CreateKeyspace(f.ctx, "data", client.KeyspaceOptions{Replicas: replicas}))
 	require.NoError(t, c.DB.CreateKeyspace(f.ctx, "restored-data", client.KeyspaceOptions{}))
-	time.Sleep(failover) // for balancing
+	time.Sleep(failover) // for balancing to begin
+	for balancing := true; balancing; time.Sleep(time.Second) {
+		status, err := c.DB.Status(f.ctx)
+		require.NoError(t, err)
+		balancing = len(status.Movement.Steps) > 0
+	}
 	ranges, err := c.DB.Keyspace("data").Ranges(f.ctx)
 	require.NoError(t, err)
 	r := ranges[0]
@@ -91,13 +96,21 @@ func (f *fenceTest) cutOffLeaseholder() {
 }
 
 // Rule L50: the drop does not wait for a leaseholder that the placement driver can't hear. Without the rule, that
-// leaseholder goes on to acknowledge writes.
+// leaseholder goes on to serve reads and to acknowledge writes.
 func TestL50AFollowerFencesItsLeaseholder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFenceTest(t, 3)
 		f.cutOffLeaseholder()
+		get := func() error {
+			_, err := f.stale.Get(f.briefly(), f.key)
+			return err
+		}
+		for range 3 { // so that the leaseholder has a lease, for which the client vouches
+			require.NoError(t, get())
+		}
 		require.NoError(t, f.DB.DropKeyspace(f.briefly(), "data"))
+		require.Error(t, get())
 		require.Error(t, f.write())
 	})
 }

@@ -186,7 +186,7 @@ func TestAScanOfManyRangesAsksTheStores(t *testing.T) {
 			before := c.DB.Stats().Requests
 			began := time.Now()
 			records := 0
-			for _, err := range wide.Scan(ctx, wide.All()) {
+			for _, err := range wide.Scan(ctx, wide.All(), client.FreshSnapshot()) {
 				require.NoError(t, err)
 				records++
 			}

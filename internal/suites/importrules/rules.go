@@ -132,7 +132,7 @@ var owners = []owner{
 		imports:    []string{"github.com/expr-lang/expr", "github.com/DataDog/sketches-go", "github.com/axiomhq/hyperloglog"},
 		components: []string{"udf/operators"},
 	},
-	{imports: []string{"github.com/tidwall/gjson"}, components: []string{"udf/operators", "server/doors/http", "cmd/locus/internal/files/parquetfile"}},
+	{imports: []string{"github.com/tidwall/gjson"}, components: []string{"udf/operators", "internal/suites/oversize", "cmd/locus/internal/files/parquetfile"}},
 	{imports: []string{"github.com/parquet-go", "github.com/pierrec/lz4"}, components: []string{"cmd/locus/internal/files/parquetfile"}},
 	{
 		imports: []string{grpc}, tests: true,

@@ -35,6 +35,7 @@ func TestGrowth(t *testing.T) {
 
 func grow(t *testing.T, nodes, full int) {
 	c := newCluster(t, 3)
+	settle(t, c.DB) // right after a move of the tail's lease, only its leader would count as a founder
 	stop := keepWriting(t, unevenKeyspace(t, c, full), 4*full)
 	defer stop()
 	begun, total := time.Now(), float64(3*full*fullRange)

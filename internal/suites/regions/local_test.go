@@ -88,7 +88,9 @@ func TestRecurringReadsStayLocal(t *testing.T) {
 				createHalves(t, c, "k", client.KeyspaceOptions{LeaseZone: "eu-a"})
 				awaitLayout(t, c, "k", oneInEachRegion, "eu", "eu")
 				for _, pause := range []time.Duration{410 * time.Millisecond, 2030 * time.Millisecond, 10 * time.Second} {
-					readSteadily(t, clientIn(t, c, "eu").Keyspace("k"), pause, client.Linearizable())
+					if pause < 3*time.Second { // after a longer one, the client's clock may not vouch for the lease (rule D15)
+						readSteadily(t, clientIn(t, c, "eu").Keyspace("k"), pause, client.Linearizable())
+					}
 					readSteadily(t, clientIn(t, c, "us").Keyspace("k"), pause, client.MaxStaleness(5*time.Second))
 				}
 			})

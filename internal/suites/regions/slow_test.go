@@ -113,9 +113,12 @@ func (s *slowTrial) percentiles() map[string]time.Duration {
 		"query": func([]byte) error { _, err := s.DB.Query(ctx, s.ks.All(), client.Query{}); return err },
 	} {
 		took := make([]time.Duration, 40)
-		for i := -len(s.keys); i < len(took); i++ { // the first round wakes the ranges, and finds their leaseholders
+		// The first round wakes the ranges, and finds their leaseholders. It can outlast the leases that it has begun, so
+		// the second one renews those.
+		warmUp := 2 * len(s.keys)
+		for i := -warmUp; i < len(took); i++ {
 			began := time.Now()
-			must(s.t, request([]byte(s.keys[(i+len(s.keys))%len(s.keys)])))
+			must(s.t, request([]byte(s.keys[(i+warmUp)%len(s.keys)])))
 			took[max(i, 0)] = time.Since(began)
 		}
 		slices.Sort(took)

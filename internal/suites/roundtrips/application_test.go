@@ -31,7 +31,8 @@ func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 
 // cost is what a workload takes in steady use.
 type cost struct {
-	// nearest and farthest are the round trips by HTTP, at the best and at the worst node.
+	// nearest and farthest are the round trips by HTTP, at the best and at the worst node. Plain HTTP carries no
+	// clock, so a read at its leaseholder asks a quorum (rule D15).
 	nearest, farthest float64
 	fromGo            float64
 	// entries is the number of log entries in all ranges, for the client that needs the most.
@@ -45,9 +46,9 @@ var workloads = []struct {
 	name, workload string
 	cost
 }{
-	{"plain key", "key", cost{1, 2, 0, 0, 0}}, // from Go, this is the row "get" of TestRoundTrips
+	{"plain key", "key", cost{2, 2, 0, 0, 0}}, // from Go, this is the row "get" of TestRoundTrips
 
-	{"row by its key", "get", cost{1, 2, 1, 0, 0}},
+	{"row by its key", "get", cost{2, 2, 1, 0, 0}},
 
 	{"ten rows by an index", "list", cost{3, 5, 4, 0, 2}},
 
@@ -56,11 +57,11 @@ var workloads = []struct {
 
 	{"page with two related tables, across ranges", "widePage", cost{8, 8, 8, 0, 11}},
 
-	{"ten rows by an index in an app", "applist", cost{1, 2, 4, 0, 0}},
+	{"ten rows by an index in an app", "applist", cost{2, 2, 4, 0, 0}},
 
 	{"sale in an app", "sale", cost{2, 3, 2, 1, 1}},
 
-	{"reserve", "reserve", cost{6, 7, 6, 5, 5}},
+	{"reserve", "reserve", cost{8, 9, 8, 5, 5}},
 }
 
 const (

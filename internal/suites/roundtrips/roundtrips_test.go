@@ -47,8 +47,8 @@ func TestRoundTrips(t *testing.T) {
 			samples, idle := w.measure(t, o)
 			steady := slices.Sorted(slices.Values(samples))[repetitions/2]
 			fmt.Fprintf(&table, "%-50s %6v %6v   %v\n", o.name, steady, idle, samples)
-			assert.Equal(t, o.steady, steady, "%s, in steady use: the median of %v", o.name, samples)
-			assert.Contains(t, o.idleCounts(), idle, "%s, on idle ranges", o.name)
+			assert.True(t, o.steady <= steady && steady <= o.mostSteady(), "%s, in steady use: %v", o.name, samples)
+			assert.True(t, o.idle <= idle && idle <= o.mostIdle(), "%s, on idle ranges: %v", o.name, idle)
 		}
 
 		fmt.Fprintf(&table, "\n%-50s %6s %6s\n", "commits per round trip", "seen", "floor")

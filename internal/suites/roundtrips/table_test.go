@@ -31,13 +31,28 @@ const (
 	occasionalTransfer = "transfer in two ranges, every 2 s"
 )
 
-// idleCounts returns the counts that are possible on idle ranges. A transfer in one range sends two reads at once to a
-// leader without a lease. The scheduler decides whether the second joins the first one's ReadIndex round or waits for the next.
-func (o operation) idleCounts() []float64 {
-	if o.name == transferInOneRange {
-		return []float64{o.idle, o.idle + 1}
+// concurrentReads has the rows that send two reads at once to a leader without a lease, on idle ranges. The scheduler
+// decides whether the second joins the first one's ReadIndex round, or waits for the next.
+var concurrentReads = []string{
+	transferInOneRange, "read-only transaction in two ranges", "insert into a plain table with two indexes",
+}
+
+// historyTrips has the round trips that a row takes in addition if a range renews its ceiling during the read, so that
+// the validation reads its history (rule C24).
+var historyTrips = map[string]float64{
+	"scan of 20 records in two ranges": 1, "scan of 12 ranges": 1, "scan of 48 ranges": 1,
+	"scan of 12 ranges in reverse": 1, "scan of 12 hashed ranges": 1, "scan of 6 ranges in a transaction": 2,
+}
+
+// mostSteady returns the most round trips that are right in steady use.
+func (o operation) mostSteady() float64 { return o.steady + historyTrips[o.name] }
+
+// mostIdle returns the most round trips that are right on idle ranges.
+func (o operation) mostIdle() float64 {
+	if slices.Contains(concurrentReads, o.name) {
+		return o.idle + 1
 	}
-	return []float64{o.idle}
+	return o.idle + historyTrips[o.name]
 }
 
 // The rows are separated by empty lines, so that changes to neighbouring rows merge.
@@ -48,7 +63,7 @@ var operations = []operation{
 
 	{"call on a key", 2, 2, func(w *world) error { return errorOf(counter.Call(w.ctx, w.key(1, 0), 1)) }},
 
-	{"GetMany in three ranges", 1, 2, func(w *world) error {
+	{"GetMany in three ranges", 2, 4, func(w *world) error {
 		return errorOf(w.ks.GetMany(w.ctx, [][]byte{key(0, 0), key(1, 0), key(2, 0)}))
 	}},
 
@@ -84,7 +99,7 @@ var operations = []operation{
 
 	{"insert into a partition with two local indexes", 2, 2, func(w *world) error { return w.insert(seats, 1) }},
 
-	{"insert into a new partition", 5, 7, func(w *world) error { return w.insert(seats, 2+w.inserted) }},
+	{"insert into a new partition", 8, 9, func(w *world) error { return w.insert(seats, 2+w.inserted) }},
 
 	{"insert into a plain table with two indexes", 7, 9, func(w *world) error { return w.insert(plainSeats, 1) }},
 
@@ -94,19 +109,19 @@ var operations = []operation{
 
 	{"scan of 20 records", 1, 2, func(w *world) error { return yields(20, w.ks.Scan(w.ctx, w.ks.All(), client.Limit(20))) }},
 
-	{"scan of 20 records in two ranges", 3, 5, func(w *world) error {
+	{"scan of 20 records in two ranges", 4, 8, func(w *world) error {
 		return yields(20, w.ks.Scan(w.ctx, w.ks.Span(key(1, perRange-10), nil), client.Limit(20)))
 	}},
 
-	{"scan of 12 ranges", 2, 3, func(w *world) error { return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All())) }},
+	{"scan of 12 ranges", 3, 6, func(w *world) error { return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All())) }},
 
-	{"scan of 48 ranges", 2, 3, func(w *world) error { return yields(48*perRange, w.wide.Scan(w.ctx, w.wide.All())) }},
+	{"scan of 48 ranges", 3, 6, func(w *world) error { return yields(48*perRange, w.wide.Scan(w.ctx, w.wide.All())) }},
 
-	{"scan of 12 ranges in reverse", 2, 3, func(w *world) error {
+	{"scan of 12 ranges in reverse", 3, 6, func(w *world) error {
 		return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All(), client.Reverse()))
 	}},
 
-	{"scan of 12 hashed ranges", 2, 3, func(w *world) error {
+	{"scan of 12 hashed ranges", 3, 6, func(w *world) error {
 		return yields(12*perRange, w.hashed.Scan(w.ctx, w.hashed.All()))
 	}},
 
@@ -114,41 +129,41 @@ var operations = []operation{
 		return errorOf(w.db.View(w.ctx, func(tx *client.ReadTx) error { return yields(12*perRange, tx.Scan(w.ks.All())) }))
 	}},
 
-	{"scan of 6 ranges in a transaction", 5, 6, func(w *world) error {
+	{"scan of 6 ranges in a transaction", 6, 9, func(w *world) error {
 		return w.transact(func(tx *client.Tx) error { return yields(6*perRange, tx.Scan(w.ks.Span(nil, key(6, 0)))) })
 	}},
 
-	{"scan of 12 ranges by a new client", 9, 10, func(w *world) error { return w.firstScan(w.ks, 12) }},
+	{"scan of 12 ranges by a new client", 13, 13, func(w *world) error { return w.firstScan(w.ks, 12) }},
 
-	{"scan of 48 ranges by a new client", 10, 11, func(w *world) error { return w.firstScan(w.wide, 48) }},
+	{"scan of 48 ranges by a new client", 14, 14, func(w *world) error { return w.firstScan(w.wide, 48) }},
 
-	{"count() of 12 ranges", 3, 4, func(w *world) error { return w.count(w.ks, 12) }},
+	{"count() of 12 ranges", 4, 4, func(w *world) error { return w.count(w.ks, 12) }},
 
-	{"count() of 48 ranges", 3, 4, func(w *world) error { return w.count(w.wide, 48) }},
+	{"count() of 48 ranges", 4, 4, func(w *world) error { return w.count(w.wide, 48) }},
 
-	{"range function on 12 ranges", 3, 4, func(w *world) error { return w.tally(w.ks, 12) }},
+	{"range function on 12 ranges", 4, 4, func(w *world) error { return w.tally(w.ks, 12) }},
 
-	{"range function on 48 ranges", 3, 4, func(w *world) error { return w.tally(w.wide, 48) }},
+	{"range function on 48 ranges", 4, 4, func(w *world) error { return w.tally(w.wide, 48) }},
 
-	{"map function on 12 ranges", 3, 4, func(w *world) error { return w.find(w.ks, 12) }},
+	{"map function on 12 ranges", 4, 4, func(w *world) error { return w.find(w.ks, 12) }},
 
-	{"map function on 48 ranges", 3, 4, func(w *world) error { return w.find(w.wide, 48) }},
+	{"map function on 48 ranges", 4, 4, func(w *world) error { return w.find(w.wide, 48) }},
 
-	{"pipeline on 12 ranges by a new client", 8, 9, func(w *world) error { return w.pipeline(w.ks, 12) }},
+	{"pipeline on 12 ranges by a new client", 9, 9, func(w *world) error { return w.pipeline(w.ks, 12) }},
 
-	{"pipeline on 48 ranges by a new client", 8, 9, func(w *world) error { return w.pipeline(w.wide, 48) }},
+	{"pipeline on 48 ranges by a new client", 9, 9, func(w *world) error { return w.pipeline(w.wide, 48) }},
 
-	{"unordered pipeline on 12 ranges", 6, 7, func(w *world) error { return w.selectRows(w.ks, 12) }},
+	{"unordered pipeline on 12 ranges", 7, 7, func(w *world) error { return w.selectRows(w.ks, 12) }},
 
-	{"unordered pipeline on 48 ranges", 6, 7, func(w *world) error { return w.selectRows(w.wide, 48) }},
+	{"unordered pipeline on 48 ranges", 7, 7, func(w *world) error { return w.selectRows(w.wide, 48) }},
 
 	{"export of 12 ranges", 2, 3, func(w *world) error { return w.export(w.ks, 12) }},
 
 	{"export of 48 ranges", 2, 3, func(w *world) error { return w.export(w.wide, 48) }},
 
-	{"backup of 12 ranges by a new client", 47, 48, func(w *world) error { return w.backup(w.ks) }},
+	{"backup of 12 ranges by a new client", 60, 60, func(w *world) error { return w.backup(w.ks) }},
 
-	{"backup of 48 ranges by a new client", 48, 49, func(w *world) error { return w.backup(w.wide) }},
+	{"backup of 48 ranges by a new client", 61, 61, func(w *world) error { return w.backup(w.wide) }},
 }
 
 // contention is a row of the table of many callers on one key.

@@ -17,6 +17,7 @@ import (
 // Host is a machine on a Network.
 type Host struct {
 	n       *Network
+	id      uint64
 	offset  atomic.Int64 // of the wall clock, in nanoseconds
 	free    atomic.Uint64
 	sync    atomic.Int64 // the delay of a sync, in nanoseconds
@@ -57,6 +58,9 @@ func (h *Host) DelaySync() { time.Sleep(time.Duration(h.sync.Load())) }
 
 // Now implements machine.Machine.
 func (h *Host) Now() time.Time { return time.Now().Add(time.Duration(h.offset.Load())) }
+
+// ID implements machine.Machine.
+func (h *Host) ID() uint64 { return h.id }
 
 // Monotonic implements machine.Machine.
 func (h *Host) Monotonic() time.Duration { return boottime.Now() }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/locuskv/locus/internal/base/machine"
 )
 
 // Network connects hosts. It must be used only in the bubble that created it.
@@ -48,7 +50,7 @@ func (n *Network) Host(name string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.hosts[name] == nil {
-		n.hosts[name] = &Host{n: n}
+		n.hosts[name] = &Host{n: n, id: machine.IDOf(name)}
 	}
 	return n.hosts[name]
 }

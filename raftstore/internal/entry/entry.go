@@ -38,7 +38,7 @@ type Batch struct {
 	Term   ids.Term      // the term in which it was evaluated
 	Base   uint64        // the count of accepted entries that its evaluation was based on
 	Bounds uint64        // the bounds epoch at its evaluation
-	TS     hlc.Timestamp // the timestamp of all its writes
+	TS     hlc.Timestamp // the timestamp of its last part
 	Closed hlc.Timestamp // no later entry has a timestamp at or below it
 	// Local are writes to the range's own records, which are its sessions.
 	Local []LocalWrite
@@ -46,6 +46,8 @@ type Batch struct {
 	Data []DataWrite
 	// Records are writes to the records that belong to keys of the range (package keyrecord).
 	Records []RecordWrite
+	// Cuts divide the three lists into parts. With cuts, a list may have a key several times.
+	Cuts []Cut
 	// Payload depends on Kind.
 	Payload []byte
 	// Sweep is set if the entry deletes expired records, or ends a scan for them.
@@ -72,7 +74,7 @@ type DataWrite struct {
 	TS hlc.Timestamp
 }
 
-// Timestamp returns the timestamp of one of the entry's writes.
+// Timestamp returns the timestamp of one of the entry's writes. REQUIRES: the entry has no cuts, as in Parts.
 func (e *Batch) Timestamp(w *DataWrite) hlc.Timestamp {
 	if w.TS != 0 {
 		return w.TS
@@ -107,10 +109,10 @@ const (
 	flagTS      = 4 // in format 2 only
 )
 
-// sizeBound is an upper bound of the bytes that Append appends, unless the entry is a sweep.
-func (e *Batch) sizeBound() int {
+// SizeBound is an upper bound of the bytes that Append appends, unless the entry is a sweep.
+func (e *Batch) SizeBound() int {
 	const lengths = 3 * binary.MaxVarintLen64 // of a key, a value and an expiry
-	n := 128 + len(e.Payload)
+	n := 128 + len(e.Payload) + len(e.Cuts)*lengths
 	for i := range e.Local {
 		n += len(e.Local[i].Suffix) + len(e.Local[i].Value) + lengths
 	}
@@ -125,7 +127,7 @@ func (e *Batch) sizeBound() int {
 
 // Append appends the encoding of e to dst. It allocates at most once, unless the entry is a sweep.
 func Append(dst []byte, e *Batch) []byte {
-	dst = slices.Grow(dst, e.sizeBound())
+	dst = slices.Grow(dst, e.SizeBound())
 	if e.needsFormat2() {
 		return appendSections(appendHeader(dst, format2, e), e)
 	}

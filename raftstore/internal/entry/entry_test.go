@@ -33,6 +33,7 @@ func samples() []*Batch {
 		},
 		{Kind: KindBatch, TS: 9, Data: []DataWrite{{Key: []byte("k"), Delete: true}}, Sweep: &Sweep{Bytes: 300, Left: Expiries{10, 11, 12}}},
 		{Kind: KindBatch, TS: 9, Records: []RecordWrite{{Key: []byte("p"), Value: []byte("v")}}},
+		{Kind: KindBatch, TS: 9, Data: []DataWrite{{Key: []byte("k"), Delete: true}, {Key: []byte("k"), Delete: true}}, Cuts: []Cut{{}, {Data: 1}}},
 	}
 }
 
@@ -94,11 +95,11 @@ func TestEncoding(t *testing.T) {
 	}
 }
 
-// One allocation suffices for an entry, since sizeBound is an upper bound.
+// One allocation suffices for an entry, since SizeBound is an upper bound.
 func TestAppendAllocatesOnce(t *testing.T) {
 	for i, e := range samples() {
-		if n := len(Append(nil, e)); !e.needsFormat2() && n > e.sizeBound() {
-			t.Errorf("entry %d takes %d bytes, the bound is %d", i, n, e.sizeBound())
+		if n := len(Append(nil, e)); !e.needsFormat2() && n > e.SizeBound() {
+			t.Errorf("entry %d takes %d bytes, the bound is %d", i, n, e.SizeBound())
 		}
 	}
 }
@@ -143,6 +144,16 @@ func TestFormat2(t *testing.T) {
 	}
 }
 
+// Parts would panic on such an entry.
+func TestCutsOutsideTheListsAreRefused(t *testing.T) {
+	for _, cuts := range [][]Cut{{{Data: 2}}, {{Records: 1}}, {{Data: 1}, {}}} {
+		e := &Batch{Kind: KindBatch, TS: 9, Data: []DataWrite{{Key: []byte("k")}}, Cuts: cuts}
+		if _, err := Decode(Append(nil, e)); err == nil {
+			t.Errorf("the cuts %v were accepted", cuts)
+		}
+	}
+}
+
 // TestUnknownContentIsRefused (rule R5): a replica that took a merge for a change of its descriptor, or left out a
 // section, would differ from the others from then on.
 func TestUnknownContentIsRefused(t *testing.T) {
@@ -153,7 +164,7 @@ func TestUnknownContentIsRefused(t *testing.T) {
 		"format":             append(head(3, 1), 0),
 		"kind":               append(head(2, 5), 0),
 		"kind 0":             append(head(1, 0), 0, 0, 0),
-		"section":            append(head(2, 1), 1, 7, 1, 'x'),
+		"section":            append(head(2, 1), 1, 8, 1, 'x'),
 		"flag 4 in format 1": append(head(1, 1), 0, 1, 4, 1, 'k', 0, 0, 0, 0, 0, 0, 0, 1, 1, 'v', 0),
 		"flag 8 in format 2": append(head(2, 1), 1, 2, 6, 1, 8, 1, 'k', 1, 'v'),
 	} {

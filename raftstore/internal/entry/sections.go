@@ -14,6 +14,7 @@ const (
 	sectionDescriptors = 4 // the payload
 	sectionSweep       = 5
 	sectionReplaced    = 6
+	sectionCuts        = 7
 )
 
 // suffixSession begins the keys of sessions, the only records of a range that format 1 has.
@@ -40,7 +41,7 @@ func (e *UnknownEntryError) Error() string {
 //
 // Tests: in raftstore, TestR6OldFormatsWhereverTheySuffice.
 func (e *Batch) needsFormat2() bool {
-	if len(e.Records) > 0 || e.Sweep != nil || e.Exact {
+	if len(e.Records) > 0 || e.Sweep != nil || e.Exact || len(e.Cuts) > 0 {
 		return true
 	}
 	for i := range e.Local {
@@ -85,6 +86,9 @@ func appendSections(dst []byte, e *Batch) []byte {
 	if e.Exact {
 		add(sectionReplaced, func(b []byte) []byte { return binary.AppendUvarint(b, e.Replaced) })
 	}
+	if len(e.Cuts) > 0 {
+		add(sectionCuts, func(b []byte) []byte { return appendCuts(b, e.Cuts) })
+	}
 	return dst
 }
 
@@ -122,6 +126,8 @@ func (d *Decoder) sections(e *Batch) {
 			e.Sweep = &Sweep{Bytes: s.Uvarint(), Left: s.Expiries()}
 		case tag == sectionReplaced:
 			e.Exact, e.Replaced = true, s.Uvarint()
+		case tag == sectionCuts:
+			e.Cuts = s.cuts(e.End())
 		default:
 			d.FailWith(&UnknownEntryError{What: "section", Number: tag})
 			return

@@ -20,6 +20,8 @@ type Store interface {
 	Stopped() error
 	// Fatal stops the store after an error of the engine.
 	Fatal(error)
+	// ClusterVersion returns the highest version that the store knows to be active.
+	ClusterVersion() uint32
 }
 
 // Range is the store's replica of a range.

@@ -222,6 +222,6 @@ func (q *request) answer(p *page) {
 	q.feeds.o.Changes.Add(uint64(len(p.changes)))
 	q.reply(&locuspb.Response{Timestamp: uint64(p.to), Result: &locuspb.Response_Changes{Changes: &locuspb.ChangesResponse{
 		Span: api.SpanToProto(p.span), To: uint64(p.to), Changes: p.changes, Existing: q.op.Kind == locuspb.ChangesRequest_EXISTING,
-		Expiries: q.op.Expiries, Next: p.cursor,
+		Expiries: q.op.Expiries, Next: p.cursor, ClusterVersion: q.feeds.o.Store.ClusterVersion(),
 	}}})
 }

@@ -126,7 +126,7 @@ func (fs *Feeds) Watch(r Range, applied hlc.Timestamp) *Watched {
 func (w *Watched) Add(e tail.Entry, held *locks.Table) Woken {
 	var locked []entry.DataWrite
 	for l := range held.All() {
-		if l.Granted == e.TS {
+		if l.Granted >= e.First() {
 			for _, key := range l.Writes {
 				locked = append(locked, entry.DataWrite{Key: key})
 			}

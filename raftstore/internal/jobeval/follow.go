@@ -61,6 +61,19 @@ type Followed struct {
 	Taken          int
 	Err            error
 	Backlog        *locuspb.ChangesResponse
+	// Stopped says that the step has ended before a call that has met a locked or taken key.
+	Stopped bool
+}
+
+// Rest returns the step of a trigger that makes the calls before which f has stopped.
+func (f *Follow) Rest(stopped Followed) *Follow {
+	rest, calls := *f, *f.Calls
+	if calls.Most > 0 {
+		calls.Most -= stopped.Taken - calls.Taken
+	}
+	calls.Taken, calls.Bury = stopped.Taken, stopped.Burying
+	rest.Calls, rest.Revision = &calls, stopped.Revision
+	return &rest
 }
 
 // Follow evaluates a step of a trigger or a window job. If attempt is not nil, it replaces the step's only call.

@@ -20,10 +20,10 @@ import (
 // Limits of one step, so that other commands don't wait for long. A call that takes longer than a step may is a step of
 // its own.
 const (
-	stepTime  = 2 * time.Millisecond
+	StepTime  = 2 * time.Millisecond
 	StepBytes = 256 << 10 // written
 	stepKeys  = 1000
-	// shortStep replaces stepTime if the store has evaluated a client's command within OthersGone. A command waits for
+	// shortStep replaces StepTime if the store has evaluated a client's command within OthersGone. A command waits for
 	// the step to be evaluated, and about as long again for it to be applied, also if it is for another range.
 	shortStep  = 250 * time.Microsecond
 	OthersGone = 100 * time.Millisecond
@@ -113,7 +113,7 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 	alone := now-lastCommand >= OthersGone
 	v := &visit{eval: e, step: s, pace: pace, until: now + shortStep, most: stepKeys}
 	if alone {
-		v.until = now + stepTime
+		v.until = now + StepTime
 	}
 	if s.MaxKeys > 0 {
 		v.most = min(s.MaxKeys, stepKeys)

@@ -65,7 +65,7 @@ type Attempt func() (Effects, error)
 // TestATriggerPassesARecordThatItsConditionFailsOn.
 func (e Eval) trigger(job []byte, c *Calls, attempt Attempt) (out Followed, counts FollowCounts) {
 	out.Taken, out.Burying = c.Taken, c.Bury
-	most, until := stepKeys, e.Elapsed()+stepTime
+	most, until := stepKeys, e.Elapsed()+StepTime
 	if c.Most > 0 {
 		most = min(c.Most, stepKeys)
 	}
@@ -92,6 +92,7 @@ func (e Eval) trigger(job []byte, c *Calls, attempt Attempt) (out Followed, coun
 		}
 		switch {
 		case err == ErrLocked && !first, err == nil && !first && e.Size()+made.Size(change.Key) > e.MaxCommandBytes:
+			out.Stopped = err == ErrLocked
 			return out, counts // the call runs again in the next step
 		case err == nil:
 			if len(made.Writes) > 0 || len(made.Sent) > 0 {

@@ -10,6 +10,7 @@ type queue struct {
 	// Invariant: there is at most one holder, or all are shared.
 	holders []*Request
 	waiting []*Request // in the order of arrival
+	brief   []*Request // granted or not; they are outside the rounds
 	writers []*Writer
 	// shared is the mode of the current round, and cutoff the last ticket that belongs to it.
 	shared bool
@@ -18,7 +19,7 @@ type queue struct {
 }
 
 func (q *queue) all(yield func(*Request) bool) {
-	for _, list := range [...][]*Request{q.holders, q.waiting} {
+	for _, list := range [...][]*Request{q.holders, q.waiting, q.brief} {
 		for _, r := range list {
 			if !yield(r) {
 				return

@@ -53,6 +53,11 @@ type Request struct {
 	Txn
 	// Shared reservations are for runs that only read the key. They are compatible with each other.
 	Shared bool
+	// Brief is for a validated read. The reservation only stops writers, as far as the table's cycle allows. It takes
+	// no turns with other reservations, and its age does not count.
+	Brief bool
+	// End extends the reservation from its key to the span up to End. It implies Brief.
+	End string
 	// Holding is set if the run has other reservations, so that it can be part of a deadlock.
 	Holding bool
 	// Early is set if the run accepts a write that is only proposed (rule T30).
@@ -114,6 +119,9 @@ type Table struct {
 	active  []*queue
 	waiters int
 	byTxn   map[ID][]*Request
+	// spans has the requests with an End.
+	spans []*Request
+	cycle cycle
 	// tickets orders arrivals and grants.
 	tickets uint64
 	// now is the latest time that the table was told.
@@ -140,6 +148,7 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 	t.now = now
 	r.since = now
 	r.arrived = t.ticket()
+	r.Brief = r.Brief || r.End != ""
 	switch old := t.find(key, r.ID); {
 	case old == nil:
 	case old.Run > r.Run:
@@ -155,7 +164,8 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 		t.remove(old)
 	}
 	r.Bytes += overhead + len(key)
-	if t.account.Bytes.Add(int64(r.Bytes)) > t.account.MaxBytes || t.waiters >= MaxWaiters {
+	full := t.waiters >= MaxWaiters || r.Brief && !t.hasRoomForBrief(key, r)
+	if t.account.Bytes.Add(int64(r.Bytes)) > t.account.MaxBytes || full {
 		t.account.Bytes.Add(-int64(r.Bytes))
 		r.Done(Declined, 0)
 		return
@@ -169,8 +179,15 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 		t.byTxn = make(map[ID][]*Request)
 	}
 	r.queue = q
-	q.waiting = append(q.waiting, r)
+	if r.Brief {
+		q.brief = append(q.brief, r)
+	} else {
+		q.waiting = append(q.waiting, r)
+	}
 	t.byTxn[r.ID] = append(t.byTxn[r.ID], r)
+	if r.End != "" {
+		t.spans = append(t.spans, r)
+	}
 	t.await(q)
 }
 
@@ -179,7 +196,7 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 func (t *Table) Confirm(key []byte, r *Request, now time.Duration) {
 	old := t.find(key, r.ID)
 	t.now = now
-	if old == nil || old.Run != r.Run || !old.read || !old.Early {
+	if old == nil || old.Run != r.Run || !old.read || !old.Early || old.Brief {
 		r.Done(Declined, 0)
 		return
 	}
@@ -212,7 +229,7 @@ func (t *Table) Advance(now time.Duration, settled Settled) (next time.Duration)
 		t.nextExpiry = now + expiryPeriod
 		t.loseIf(func(r *Request) bool { return r.expired(now) })
 	}
-	next = t.nextExpiry
+	next = t.advanceCycle(t.nextExpiry)
 	t.active = slices.DeleteFunc(t.active, func(q *queue) bool {
 		for t.serve(q, settled); t.timeOut(q); {
 			t.serve(q, settled)
@@ -249,15 +266,21 @@ func (t *Table) serve(q *queue, settled Settled) {
 	}
 	for _, r := range q.holders {
 		if !r.read && settled(q.key, r.Early) && !q.writersBefore(r, t.now) {
-			if !r.confirming {
-				t.account.Granted.Add(1)
-			}
-			t.answer(r, Granted)
-			r.read = true
-			r.since = t.now
-			r.renewed = t.now
+			t.grant(r)
 		}
 	}
+	t.serveBrief(q, settled)
+}
+
+// grant lets a request read its key.
+func (t *Table) grant(r *Request) {
+	if !r.confirming {
+		t.account.Granted.Add(1)
+	}
+	t.answer(r, Granted)
+	r.read = true
+	r.since = t.now
+	r.renewed = t.now
 }
 
 // timeOut removes the requests whose waiting time has expired, and reports whether there were any.
@@ -347,13 +370,21 @@ func (t *Table) lose(r *Request) {
 
 func (t *Table) remove(r *Request) {
 	q := r.queue
-	if r.granted == 0 {
+	switch {
+	case r.Brief:
+		q.brief, t.spans = without(q.brief, r), without(t.spans, r)
+	case r.granted == 0:
 		q.waiting = without(q.waiting, r)
-	} else {
+	default:
 		q.holders = without(q.holders, r)
+	}
+	if r.Brief && r.read {
+		t.cycle.holders--
+	}
+	if r.read || r.granted != 0 {
 		t.unblocked = t.unblocked || len(q.writers) > 0
 	}
-	if len(q.holders)+len(q.waiting) == 0 {
+	if len(q.holders)+len(q.waiting)+len(q.brief) == 0 {
 		ordered.AsMap(&t.queues).Delete(q.key)
 	}
 	if t.byTxn[r.ID] = without(t.byTxn[r.ID], r); len(t.byTxn[r.ID]) == 0 {

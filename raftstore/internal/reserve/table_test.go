@@ -3,6 +3,7 @@ package reserve
 import (
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -107,4 +108,85 @@ func TestNoDeadlock(t *testing.T) {
 		}
 		require.Zero(t, account.Bytes.Load())
 	}
+}
+
+// hold grants a request at the time 0.
+func hold(table *Table, key string, r *Request) {
+	r.Done = func(Outcome, time.Duration) {}
+	table.Acquire([]byte(key), r, 0)
+	table.Advance(0, settled)
+}
+
+func TestC25ASpanStopsItsWriters(t *testing.T) {
+	table := NewTable(&Account{MaxBytes: 1 << 20})
+	hold(table, "b", &Request{Txn: aged(1), Shared: true, End: "d"})
+	for key, blocked := range map[string]bool{"a": false, "b": true, "c": true, "d": false} {
+		require.Equal(t, blocked, table.Blocks([]byte(key), &Writer{}), key)
+	}
+
+	// A writer that another reservation still stops resumes, so that it can wait for that one.
+	key, w := []byte("c"), &Writer{}
+	table.Wait(key, w, 0)
+	hold(table, "a", &Request{Txn: aged(2), Shared: true, End: "z", Holding: true})
+	table.Release([]byte("b"), aged(1))
+	require.True(t, table.Unblocked())
+	require.False(t, table.Blocks(key, w))
+	w.Resume()
+	require.True(t, table.Blocks(key, w))
+	table.Wait(key, w, 0)
+
+	table.Renew(aged(2), false, BriefLife)
+	table.Advance(BriefLife, settled)
+	require.True(t, table.Unblocked())
+	require.True(t, table.Empty(), "a brief reservation ends although it is renewed")
+	require.Empty(t, table.spans)
+}
+
+// A reader asks for a new reservation every 100 ms, claims to be the oldest transaction, and never releases one.
+func TestC25ASeriesOfReadersLeavesWritersHalfOfTheTime(t *testing.T) {
+	const step, steps = 10 * time.Millisecond, 1000
+	for _, end := range []string{"", "z"} {
+		table := NewTable(&Account{MaxBytes: 1 << 20})
+		blocked := 0
+		for i := range steps {
+			now := time.Duration(i) * step
+			if i%10 == 0 {
+				r := &Request{Txn: aged(i), Shared: true, Brief: true, Holding: true, End: end, Wait: time.Second}
+				r.Age, r.Done = 0, func(Outcome, time.Duration) {}
+				table.Acquire([]byte("a"), r, now)
+			}
+			table.Advance(now, settled)
+			if table.Blocks([]byte("a"), &Writer{Txn: aged(steps)}) {
+				blocked++
+			}
+		}
+		require.Equal(t, steps/2, blocked)
+	}
+}
+
+func TestC25ReadersWaitForTheWritersThatTheyHaveStopped(t *testing.T) {
+	const held = 30 * time.Millisecond
+	table, key := NewTable(&Account{MaxBytes: 1 << 20}), []byte("a")
+	hold(table, "a", &Request{Txn: aged(1), Shared: true, Brief: true})
+	require.True(t, table.Blocks(key, &Writer{}))
+
+	var outcomes []Outcome
+	note := func(o Outcome, _ time.Duration) { outcomes = append(outcomes, o) }
+	table.Acquire(key, &Request{Txn: aged(2), Shared: true, Brief: true, Wait: time.Second, Done: note}, 0)
+	table.Advance(0, settled)
+	table.Release(key, aged(1))
+	require.Equal(t, 2*held, table.Advance(held, settled))
+	require.Empty(t, outcomes)
+	require.False(t, table.Blocks(key, &Writer{}))
+
+	table.Advance(2*held, settled)
+	require.Equal(t, []Outcome{Granted}, outcomes)
+}
+
+func TestC25TheNumberOfSpansIsBounded(t *testing.T) {
+	table := NewTable(&Account{MaxBytes: 1 << 20})
+	for i := range 300 {
+		hold(table, strconv.Itoa(i), &Request{Txn: aged(i), Shared: true, End: "z"})
+	}
+	require.Equal(t, 256, len(table.spans))
 }

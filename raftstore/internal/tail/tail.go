@@ -20,7 +20,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 
-// Entry is an accepted entry. Nobody may modify it.
+// Entry is an accepted entry, whose last part has the sequence Seq. Nobody may modify it.
 type Entry struct {
 	*entry.Batch
 	Seq   ids.Seq
@@ -52,7 +52,7 @@ type Tail[W any] struct {
 	budget *Budget
 
 	mu sync.Mutex
-	// entries has those with changes that are above base. last is the timestamp of the newest entry of any kind.
+	// entries has the parts of those with changes that are above base. last is the timestamp of the newest entry of any kind.
 	entries    []Entry
 	base, last hlc.Timestamp
 	bytes      int64
@@ -81,8 +81,14 @@ func (t *Tail[W]) Add(e Entry, locked ...entry.DataWrite) Woken[W] {
 	woken := Woken[W]{Waiters: append(t.waiters.takeFor(e.Data), t.waiters.takeFor(locked)...), Unchanged: t.last}
 	t.last = e.TS
 	if len(e.Data) > 0 && !t.closed {
-		t.entries = append(t.entries, e)
-		t.count(e.size())
+		for later, part := range e.Parts() {
+			kept := Entry{Batch: &part, Seq: e.Seq - ids.Seq(later)}
+			if later == 0 { // the parts share the entry's memory, which is freed with the last one
+				kept.Bytes = e.Bytes
+			}
+			t.entries = append(t.entries, kept)
+			t.count(kept.size())
+		}
 		t.trim(t.budget.allowed())
 	}
 	return woken

@@ -95,7 +95,8 @@ func TestAgainstLists(t *testing.T) {
 			}
 			if ok {
 				require.Equal(t, end, to)
-				require.True(t, slices.Equal(slices.DeleteFunc(above, func(e Entry) bool { return e.TS > end }), got))
+				want := slices.DeleteFunc(above, func(e Entry) bool { return e.TS > end })
+				require.True(t, slices.EqualFunc(want, got, func(a, b Entry) bool { return a.TS == b.TS && &a.Data[0] == &b.Data[0] }))
 			}
 		}
 	}

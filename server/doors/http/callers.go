@@ -20,7 +20,7 @@ func CallerOf(r *http.Request) doors.Caller { return r.Context().Value(callerKey
 func (d *Door) Guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d.guard(w, r, func(r *http.Request) error {
-			next.ServeHTTP(w, r)
+			next.ServeHTTP(counting{w, r, d}, r)
 			return nil
 		})
 	})
@@ -42,6 +42,9 @@ func (d *Door) guard(w http.ResponseWriter, r *http.Request, serve func(*http.Re
 	caller, err := authenticate(d.o.Client, r)
 	if d.o.Observer != nil {
 		d.o.Observer.Request(r.Context(), caller)
+		if err == nil {
+			err = d.o.Observer.Admit(r.Context(), caller)
+		}
 	}
 	switch tokens := d.o.Client.AcceptsTokens(); {
 	case tokens && fromOtherSite(r):

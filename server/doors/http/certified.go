@@ -1,7 +1,6 @@
 package httpdoor
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -9,13 +8,6 @@ import (
 )
 
 var errNoCertificate = &problem{http.StatusForbidden, "certificate_required", "a client certificate signed by the cluster's CA is required: curl --cert FILE --key FILE"}
-
-type identifiedKey struct{}
-
-// OnIdentified returns a context for a connection. OnlyIdentified calls f when the connection presents a valid token.
-func OnIdentified(ctx context.Context, f func()) context.Context {
-	return context.WithValue(ctx, identifiedKey{}, f)
-}
 
 // OnlyIdentified returns a handler for a port with TLS that other machines can reach. Requests with a certificate or a
 // valid token go to all, and others get only the paths that are open.
@@ -28,9 +20,6 @@ func OnlyIdentified(a doors.Authority, all http.Handler, open map[string]http.Ha
 		}
 		caller, err := authenticate(a, r)
 		if err == nil {
-			if identified, ok := r.Context().Value(identifiedKey{}).(func()); ok {
-				identified()
-			}
 			all.ServeHTTP(w, r)
 			return
 		}

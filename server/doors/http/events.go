@@ -5,9 +5,24 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 )
 
 const eventsType = "text/event-stream"
+
+// A client that wants to notice a frozen node soon sends heartbeatHeader. The response repeats it with the interval.
+const (
+	heartbeatHeader   = "Locus-Heartbeat"
+	frequentHeartbeat = time.Second
+)
+
+// heartbeatsOf returns the ticks at which the stream of a request carries a heartbeat.
+func heartbeatsOf(r *http.Request, usual time.Duration) <-chan time.Time {
+	if r.Header.Get(heartbeatHeader) != "" {
+		return time.Tick(min(usual, frequentHeartbeat))
+	}
+	return time.Tick(usual)
+}
 
 // isEventSource reports whether a request is a stream of a client that follows the standard of server-sent events. Such a
 // client reconnects when a stream ends, but gives up for good after any status other than 200.
@@ -36,6 +51,9 @@ func beginEvents(w http.ResponseWriter, r *http.Request) *events {
 	h.Set("Content-Type", eventsType)
 	h.Set("X-Accel-Buffering", "no") // otherwise nginx holds events back until its buffer is full
 	h.Set("Connection", "close")     // no later request may use a connection that cutOff may close
+	if r.Header.Get(heartbeatHeader) != "" {
+		h.Set(heartbeatHeader, frequentHeartbeat.String())
+	}
 	id := lastEventID(r)
 	if strings.ContainsAny(id, "\r\n") { // it would add fields of its own
 		id = ""

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/text/jsonlimit"
 )
 
 // How arguments and results are encoded. A request with raw bytes says that it has them, and gets such a result.
@@ -43,7 +44,7 @@ func runOf(r *http.Request, version client.FuncOption, span client.Span, table s
 		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).InTable(table).Run(r.Context(), span, argument, opts...)
 	}
 	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](name, version).InTable(table)
-	if name == queryFunction {
+	if name == queryFunction && jsonlimit.Check(argument, jsonlimit.Definition) == nil {
 		if noted := withNotes(argument); noted != nil {
 			if result, err := f.Run(r.Context(), span, noted, opts...); !failsWithNotes(err) {
 				return result, err

@@ -17,7 +17,7 @@ import (
 const (
 	// partBytes is how much of an answer is collected before it is sent.
 	partBytes = 64 << 10
-	// pageBytes is the size of the pages that a scan fetches. It holds two of them, so 1,024 scans take 512 MiB.
+	// pageBytes is the size of the pages that a scan fetches. It holds two of them.
 	pageBytes = 256 << 10
 )
 

@@ -10,7 +10,7 @@ import (
 // maxKeys bounds the keys of a multi-get, and those at which a new keyspace is split.
 const maxKeys = 10_000
 
-// getMany reads several keys of a keyspace at one timestamp.
+// getMany reads several keys of a keyspace linearizably, or at a timestamp.
 func (d *Door) getMany(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	wanted, at := o.keys("keys", maxKeys), timeOf(r.Context(), db, o, "at")
 	if err := o.end(); err != nil {

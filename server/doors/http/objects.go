@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -11,10 +12,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tidwall/gjson"
-
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/text/rawjson"
 )
 
 // maxFields bounds the fields of an object. No request has nearly as many.
@@ -48,7 +49,7 @@ func (d *Door) withObject(serve func(*client.DB, http.ResponseWriter, *http.Requ
 		if !json.Valid(body) {
 			return invalid("the body is not JSON: %v", json.Unmarshal(body, new(any)))
 		}
-		o := newObject("", body, new(error))
+		o := bodyObject(body)
 		if *o.err != nil {
 			return *o.err
 		}
@@ -56,23 +57,34 @@ func (d *Door) withObject(serve func(*client.DB, http.ResponseWriter, *http.Requ
 	})
 }
 
-// newObject splits a value into its fields. REQUIRES: it is valid JSON.
+// bodyObject splits a body into its fields, unless it is too large for that. REQUIRES: it is valid JSON.
+func bodyObject(body []byte) *object {
+	err := asTooLarge(txops.CheckSize(body))
+	return newObject("", bytes.TrimSpace(body), &err)
+}
+
+// newObject splits a value into its fields, which share its memory. REQUIRES: it is valid JSON.
 func newObject(path string, value json.RawMessage, err *error) *object {
 	o := &object{path: path, fields: map[string]json.RawMessage{}, err: err}
-	parsed := gjson.ParseBytes(value)
-	if !parsed.IsObject() {
+	if value[0] != '{' {
 		o.refuse(invalid("%s must be a JSON object", o.title()))
 	}
-	parsed.ForEach(func(name, field gjson.Result) bool {
-		if o.fields[name.Str] != nil {
-			o.fail("the field %.64q is given twice", name.Str)
+	if *err != nil {
+		return o
+	}
+
+	for name, field := range rawjson.Members(value) {
+		if o.fields[string(name)] != nil {
+			o.fail("the field %.64q is given twice", name)
 		}
-		o.fields[name.Str] = []byte(field.Raw)
+		o.fields[string(name)] = field
 		if len(o.fields) > maxFields {
 			o.fail("there are too many fields")
 		}
-		return *err == nil
-	})
+		if *err != nil {
+			break
+		}
+	}
 	return o
 }
 
@@ -214,18 +226,19 @@ func listOf[T any](o *object, name string, limit int, convert func(element strin
 	if value == nil {
 		return nil
 	}
-	list, parsed := []T{}, gjson.ParseBytes(value)
-	if !parsed.IsArray() {
+	list := []T{}
+	if value[0] != '[' {
 		o.must(name, "an array")
+		return list
 	}
-	for _, element := range parsed.ForEach {
+	for element := range rawjson.Values(value) {
 		if len(list) == limit {
 			o.refuse(exceeds("%s has more than the limit of %d elements", o.pathOf(name), limit))
 		}
 		if *o.err != nil {
 			break
 		}
-		list = append(list, convert(name+"["+strconv.Itoa(len(list))+"]", []byte(element.Raw)))
+		list = append(list, convert(name+"["+strconv.Itoa(len(list))+"]", element))
 	}
 	return list
 }
@@ -291,4 +304,12 @@ func (o *object) end() error {
 
 func exceeds(format string, args ...any) error {
 	return &problem{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf(format, args...)}
+}
+
+// asTooLarge returns the answer to an error of package jsonlimit, which may be nil.
+func asTooLarge(err error) error {
+	if err == nil {
+		return nil
+	}
+	return exceeds("%v", err)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/base/lists"
+	"github.com/locuskv/locus/internal/text/jsonlimit"
 	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
@@ -85,7 +86,9 @@ func queryOf(ctx context.Context, db *client.DB, o *object, scope tableclient.Sc
 
 // paramsOf decodes the parameters of expressions. object is nil if the request has none.
 func paramsOf(s keySource, object []byte) (params client.Params) {
-	if object != nil && (params.UnmarshalJSON(object) != nil || params == nil) {
+	if err := jsonlimit.Check(object, jsonlimit.Params); err != nil {
+		s.fail("params: %v", err)
+	} else if object != nil && (params.UnmarshalJSON(object) != nil || params == nil) {
 		s.fail("params must be a JSON object")
 	}
 	return params

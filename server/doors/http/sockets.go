@@ -32,8 +32,8 @@ func (d *Door) serveSocket(w http.ResponseWriter, r *http.Request) {
 
 		caller := CallerOf(r)
 		by := doors.ClaimantOf(caller)
-		if d.socketCount.Take(by, 1) != nil {
-			return errBusy
+		if err := d.socketCount.Take(by, 1); err != nil {
+			return err
 		}
 		defer d.socketCount.Give(by.Owner, 1)
 		if !d.sockets.Serve(w, upgrade, by, caller.Check) {

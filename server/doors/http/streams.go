@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/protocol/share"
@@ -26,7 +25,7 @@ type streams struct {
 }
 
 func newStreams(limit int) *streams {
-	s := &streams{pool: share.NewPool(share.Limit{Name: "HTTP watches", Max: share.Each(int64(limit)), RetryAfter: time.Second})}
+	s := &streams{pool: newPool("HTTP watches", int64(limit))}
 	s.mu.open, s.mu.byUser = map[*context.CancelCauseFunc]struct{}{}, map[string]int{}
 	return s
 }
@@ -40,7 +39,8 @@ func (s *streams) begin(ctx context.Context, user string, by share.Claimant, wat
 	case s.mu.closed:
 		return nil, nil, client.ErrClosed
 	case s.mu.byUser[user] == 0 && len(s.mu.byUser) >= maxStreamUsers:
-		return nil, nil, &client.OverloadedError{What: fmt.Sprintf("the limit of %d users with watches over HTTP on this node", maxStreamUsers)}
+		what := fmt.Sprintf("the limit of %d users with HTTP watches or subscriptions on this node", maxStreamUsers)
+		return nil, nil, &client.OverloadedError{What: what}
 	}
 	if err := s.pool.Take(by, watches); err != nil && watches > 0 {
 		return nil, nil, err

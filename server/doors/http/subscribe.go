@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -31,7 +30,7 @@ func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) 
 	}
 
 	return d.stream(r, 0, func(ctx context.Context) (out *events, err error) {
-		heartbeats := time.Tick(d.o.Heartbeat / 3)
+		heartbeats := heartbeatsOf(r, d.o.Heartbeat/3)
 		err = rawclient.Of(db).Subscribe(ctx, target, req, heartbeats, func(m *locuspb.SubscribeResponse) bool {
 			if out == nil {
 				out = beginEvents(w, r)

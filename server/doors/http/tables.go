@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/text/jsonlimit"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -153,6 +154,9 @@ func listTables(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 func changeTable(change func(context.Context, tableRequest) error) tableOperation {
 	return func(*parameters) func(context.Context, tableRequest) (any, error) {
 		return func(ctx context.Context, r tableRequest) (any, error) {
+			if err := jsonlimit.Check(r.body, jsonlimit.Definition); err != nil {
+				return nil, asTooLarge(err)
+			}
 			if change != nil {
 				if _, err := finishOnce(ctx, r.db, r.table.Name(), nil, func(ctx context.Context) (bool, error) { return true, change(ctx, r) }); err != nil {
 					return nil, err
@@ -343,7 +347,7 @@ func deleteWhere(*parameters) func(context.Context, tableRequest) (any, error) {
 		if !json.Valid(r.body) {
 			return nil, invalid("the body must be a JSON object with the field where")
 		}
-		o, deleted := newObject("", r.body, new(error)), new(int64)
+		o, deleted := bodyObject(r.body), new(int64)
 		scope, err := scopeOf(ctx, r.db, r.table.Name(), o)
 		d := tableclient.Deletion{DB: r.db, Table: r.table, Prefix: scope.Prefix, Where: o.optional("where"), Params: paramsOf(o, o.take("params"))}
 		if err = cmp.Or(o.end(), err); err == nil {

@@ -59,7 +59,7 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 		defer helper.Wait()
 		defer watcher.Close()
 		defer close(done)
-		return out, d.relay(ctx, changes, out, tuples)
+		return out, relay(ctx, changes, heartbeatsOf(r, d.o.Heartbeat), out, tuples)
 	})
 }
 
@@ -124,8 +124,11 @@ func watchOptionsOf(db *client.DB, p *parameters, r *http.Request, scope tablecl
 	if p.flag("previous") {
 		opts = append(opts, client.Previous())
 	}
+	chosen := p.values.Has("expiries")
 	if p.flag("expiries") {
 		opts = append(opts, client.Expiries())
+	} else if chosen {
+		opts = append(opts, client.NoExpiries())
 	}
 	return opts
 }
@@ -152,9 +155,7 @@ func follow(w *client.Watcher, to chan<- change, done <-chan struct{}) {
 }
 
 // relay sends changes and heartbeats. It returns why the watch has ended, or nil if the client can't be told.
-func (d *Door) relay(ctx context.Context, changes <-chan change, out *events, tuples bool) error {
-	heartbeat := time.NewTicker(d.o.Heartbeat)
-	defer heartbeat.Stop()
+func relay(ctx context.Context, changes <-chan change, heartbeats <-chan time.Time, out *events, tuples bool) error {
 	for more := false; ctx.Err() == nil; {
 		if (!more || len(out.part) >= partBytes) && out.flush() != nil {
 			return nil
@@ -173,7 +174,7 @@ func (d *Door) relay(ctx context.Context, changes <-chan change, out *events, tu
 			}
 			out.add(c.Kind.String(), c.id, data)
 			more = c.more
-		case <-heartbeat.C:
+		case <-heartbeats:
 			out.heartbeat()
 			more = false
 		case <-ctx.Done():

@@ -28,7 +28,7 @@ func (c *conn) atomically(ctx context.Context, db *client.DB, r *redis.Request) 
 			return answers, ok, err
 		}
 	}
-	return c.transact(ctx, db, r)
+	return c.transact(ctx, db, r, untilCommitted)
 }
 
 // call runs commands on the leaseholder of a key's group. ok is false if a watched key has changed.
@@ -51,8 +51,20 @@ func needsTransaction(err error) bool {
 		(errors.Is(err, client.ErrNotOneGroup) || errors.As(err, new(*client.LimitError)) || errors.As(err, new(*client.InvalidArgumentError)))
 }
 
+// persistence says whether a transaction runs again after a conflict, or fails with errConflict.
+type persistence bool
+
+const (
+	untilCommitted persistence = true
+	oneTry         persistence = false
+)
+
+const errConflict = redis.Error("TRYAGAIN the keys are busy; nothing was done")
+
 // transact is atomically for any keys. The cluster sees only gets and writes, so its nodes need not know the commands.
-func (c *conn) transact(ctx context.Context, db *client.DB, r *redis.Request) (answers [][]byte, ok bool, err error) {
+func (c *conn) transact(
+	ctx context.Context, db *client.DB, r *redis.Request, again persistence,
+) (answers [][]byte, ok bool, err error) {
 	d := c.d
 	reads := keysRead(r)
 	if len(reads) > client.MaxTxReads {
@@ -66,7 +78,12 @@ func (c *conn) transact(ctx context.Context, db *client.DB, r *redis.Request) (a
 		held.slots++
 	}
 	var result []byte
+	tried := false
 	_, err = db.Transact(ctx, func(tx *client.Tx) (err error) {
+		if tried && again == oneTry {
+			return errConflict
+		}
+		tried = true
 		t := &clusterTx{tx: tx, ks: db.Keyspace(d.o.Keyspace), now: time.Now().UnixMilli()}
 		if err = t.prefetch(reads, held); err == nil {
 			result, err = redis.Run(t, r)

@@ -44,9 +44,12 @@ func TestPipelineOnOneKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dial(t, "tcp", serveDistant(t, &gate{}, 5*time.Millisecond).address)
 		require.NoError(t, c.SetReadDeadline(time.Now().Add(3*time.Second)))
-		c.send(strings.Repeat("INCR a\r\nEXPIRE a 100\r\nDECR b\r\n", 1000))
-		for i := range 1000 {
-			require.Equal(t, fmt.Sprintf(":%d\r\n:1\r\n:-%[1]d\r\n", i+1), c.answers(3))
+		c.send(strings.Repeat("INCR a\r\nEXPIRE a 100\r\n", 1500) + strings.Repeat("DECR b\r\n", 1500))
+		for i := range 1500 {
+			require.Equal(t, fmt.Sprintf(":%d\r\n:1\r\n", i+1), c.answers(2))
+		}
+		for i := range 1500 {
+			require.Equal(t, fmt.Sprintf(":-%d\r\n", i+1), c.answer())
 		}
 	})
 }

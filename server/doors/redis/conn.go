@@ -5,12 +5,15 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"hash/maphash"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/connlimit"
+	"github.com/locuskv/locus/internal/protocol/evictions"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/structures/redis"
 	"github.com/locuskv/locus/server/doors"
@@ -21,8 +24,8 @@ const (
 	maxPipelined = 1024
 	// maxUnsent is how many bytes of answers wait for a client before further values are read for it.
 	maxUnsent = 16 << 20
-	// lanes is how many commands with different keys surely run at the same time.
-	lanes = 256
+	// fewUnsent is how many bytes a batch may read while the unsent answers of all clients fill the door.
+	fewUnsent = 256 << 10
 	// bufferBytes is the size of a connection's two buffers. It is small, as most of 10,000 connections may be idle.
 	bufferBytes = 4 << 10
 	// sendAfter is how long an answer waits for the next one, to be sent with it.
@@ -45,7 +48,7 @@ type conn struct {
 	src source
 
 	caller   doors.Caller
-	owner    string // for whom the connection is counted
+	place    *connlimit.Conn
 	memory   memory
 	stranger atomic.Bool // the caller has no valid credentials
 	deadline *time.Timer // ends the connection of a stranger
@@ -63,9 +66,13 @@ type conn struct {
 	waited    bool        // the next commands may have waited for the node to start, behind a stuck command, or at the rate limit
 	delayed   func() bool // the process has just paused
 
-	// last has the last command under way for each lane. A key always has the same lane.
-	last    [lanes]*pending
-	running sync.WaitGroup // the commands under way on goroutines of their own
+	// last is the newest batch that was given to a worker. It ends after all earlier ones.
+	last *batch
+	// replySize is the expected size of a reply, which is the worst until one is known. The running batch owns it.
+	replySize int64
+	// contended is when a batch has last met contention. It belongs to the batch that is running.
+	contended time.Time
+	doubt     doubt
 
 	answers chan *pending
 	flow    flow
@@ -81,13 +88,13 @@ type pending struct {
 	caller doors.Caller  // of the connection when the command was read
 	number uint64        // counts the commands of the connection
 	done   chan struct{} // closed once the answer is complete; nil: it was when the command was queued
-	batch  *batch        // in which the command runs; nil if done is
 	cost   int64         // the memory that was reserved for the command
 	long   int64         // the memory of values and of the answer that comes on top, as in conn.flow
 }
 
 func newConn(d *Door, raw net.Conn, waited bool, delayed func() bool) *conn {
 	c := &conn{d: d, raw: raw, waited: waited, delayed: delayed, id: d.lastID.Add(1), answers: make(chan *pending, maxPipelined)}
+	c.replySize = keys.MaxValueLen
 	c.flow.changed.L = &c.flow.mu
 	return c
 }
@@ -107,6 +114,11 @@ func (c *conn) end() {
 // serve reads and runs commands until the client goes, or the door ends the connection. It returns after the last answer.
 func (c *conn) serve() {
 	defer c.raw.Close()
+	c.place = c.d.o.Connections.Open(func() { c.evict(evictions.Stranger) })
+	defer c.place.Release()
+	c.flow.account = c.d.unsent.Open(func() { c.evict(evictions.Unsent) })
+	defer c.flow.account.Close()
+
 	c.c = c.raw
 	if c.d.o.TLS != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), handshakeTime)
@@ -125,7 +137,6 @@ func (c *conn) serve() {
 		_, _ = c.c.Write([]byte(errFull)) // a new connection has room for it
 		return
 	}
-	defer c.leave()
 	request := func(doors.Caller) {}
 	if c.d.o.OnConnect != nil {
 		var closed func()
@@ -206,8 +217,8 @@ func (c *conn) send() {
 			}
 		}
 		_, _ = out.Write(p.answer.Bytes)
-		p.answer = redis.Answer{} // c.last may keep p for long
-		c.memory.release(p.cost + p.long)
+		p.answer = redis.Answer{} // the batch of p may still be running
+		c.memory.release(p.cost)
 		c.flow.sent(p.long)
 	}
 }
@@ -225,7 +236,6 @@ func (c *conn) finish(p *pending) {
 func (c *conn) hold(p *pending, n int64) {
 	if n != 0 {
 		p.long += n
-		c.memory.add(n)
 		c.flow.add(n)
 	}
 }
@@ -270,6 +280,9 @@ func (c *conn) refuse(p *pending, err error) {
 
 // fail answers a command with an error, and audits it if it concerns credentials or permissions.
 func (c *conn) fail(p *pending, name string, err error) {
+	if errors.As(err, new(*client.AmbiguousError)) {
+		c.doubt.begin()
+	}
 	p.caller.Refused("Redis "+name, err)
 	p.answer.Fail(c.safeReply(p, err))
 }
@@ -328,7 +341,7 @@ func (c *conn) dispatch(p *pending, args [][]byte) bool {
 		return true
 	}
 	if s.data {
-		c.running.Wait() // it may concern any key
+		c.last.wait() // it may concern any key
 	}
 	if err := s.run(c, args, &p.answer); err != nil {
 		c.fail(p, name, err)
@@ -337,10 +350,15 @@ func (c *conn) dispatch(p *pending, args [][]byte) bool {
 	return name != "quit"
 }
 
-var seed = maphash.MakeSeed()
-
-// begin runs a command on keys. If more commands have come with it, it runs on a goroutine of its own, after those before
-// it that have a key in common, or in a batch with them.
+// begin runs a command on keys, after all earlier ones. If more commands have come with it, a worker runs it in a batch.
+//
+// Rule U40: A connection's commands take effect in their order.
+// A batch begins when the one before it has ended, and its commands take effect together or one after another. After a
+// write with an unknown outcome, the further writes of its pipeline are refused (see doubt).
+//
+// Without it: a client pipelines SET a 4 and SET z 4, and the range of z is faster. Another client reads z=4, and then a=3.
+//
+// Tests: TestU40….
 func (c *conn) begin(p *pending, k *redis.Command, args [][]byte) {
 	if k.Writes {
 		if err := c.abandoned(); err != nil {
@@ -348,38 +366,23 @@ func (c *conn) begin(p *pending, k *redis.Command, args [][]byte) {
 			return
 		}
 	}
-	var before []*pending
-	cmd, alone := batched{p, k, args}, c.in.in.Buffered() == 0
-	for _, key := range k.Keys(args) {
-		lane := &c.last[maphash.Bytes(seed, key)%lanes]
-		if *lane != nil && *lane != p {
-			before = append(before, *lane)
-		}
-		*lane = p
-		if alone {
-			*lane = nil // p ends before the next command is read
-		}
+	cmd := batched{p, k, args}
+	if c.last.join(cmd) {
+		return
 	}
-	await := func() {
-		for _, b := range before {
-			<-b.done
-		}
-	}
-	if alone {
-		await()
+	before := c.last
+	if c.in.in.Buffered() == 0 {
+		before.wait()
 		c.runBatch([]batched{cmd})
 		return
 	}
-	if len(before) == 1 && before[0].batch.join(cmd) {
-		return
-	}
-	p.done, p.batch = make(chan struct{}), &batch{commands: []batched{cmd}}
-	c.running.Add(1)
+
+	b := newBatch(cmd)
+	c.last = b
 	c.d.workers.run(func() {
-		defer c.running.Done()
-		defer close(p.done)
-		await()
-		c.runBatch(p.batch.take())
+		defer close(b.done)
+		before.wait()
+		c.runBatch(b.take())
 	})
 }
 
@@ -396,6 +399,9 @@ func (c *conn) abandoned() error {
 		return errStopping
 	}
 	c.pipeline.wrote = true
+	if c.doubt.lasts() {
+		return errAfterDoubt
+	}
 	now := time.Now()
 	if now.Sub(c.looked) < lookAfter {
 		return nil

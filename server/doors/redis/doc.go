@@ -1,7 +1,7 @@
 // Package redisdoor serves a keyspace to programs that speak Redis's protocol. The folder is named redis; the package is
 // not, because internal/structures/redis, which knows the commands, is.
 //
-//	client ── reader ─▶ conn ─┬─ keys.go         commands on keys; batch.go joins pipelined writes of one key
+//	client ── reader ─▶ conn ─┬─ keys.go         commands on keys; batch.go joins pipelined commands
 //	                          ├─ transaction.go  MULTI and EXEC; watch.go has WATCH
 //	                          ├─ atomic.go       a call of locus.redis for keys of one group, or else a transaction
 //	                          ├─ keyspace.go     KEYS, DBSIZE, FLUSHDB
@@ -15,8 +15,8 @@
 //
 //   - A door is a client like any other (U2, package doors). Writes are calls of a function, transactions or plain puts.
 //     They take effect once for each command that was read, and atomically, except for FLUSHDB and a very large DEL.
-//   - Commands that a client sends without waiting run at the same time, unless they have a key in common. Those run in
-//     their order, and all answers come in the order of the commands.
+//   - The commands of a connection take effect and are answered in their order (rule U40). Those of a pipeline run in
+//     batches, so that they share their round trips.
 //   - The bytes of commands and answers are bounded, for each connection and in sum, and so are connections, values
 //     that are read at a time, and the time in which a client takes or sends nothing in the middle of a command.
 //   - No reply, and no orderly stop, makes a client repeat a write (rule U16, pipeline.go).

@@ -10,7 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/connlimit"
+	"github.com/locuskv/locus/internal/protocol/evictions"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/unsent"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/redis"
 	"github.com/locuskv/locus/server/doors"
 )
@@ -20,7 +25,6 @@ const (
 	defaultKeyspace = "default"
 	defaultMaxConns = 10_000
 	defaultMaxBytes = 256 << 20
-	defaultMaxReads = 1024
 	defaultAuthTime = 10 * time.Second
 )
 
@@ -33,13 +37,15 @@ type Options struct {
 	Keyspace string
 	// TLS, if not nil, is asked for the configuration of each new connection.
 	TLS func() *tls.Config
-	// MaxConns is how many clients of one user can be connected. Further ones are told so and closed. Default 10,000.
-	MaxConns int
-	// MaxBytes bounds the memory for commands that are under way and for answers that the clients of one user have not taken.
-	// Commands beyond it are refused. Default 256 MiB.
+	// Connections bounds the connections. Further ones are told so and closed. Default: 10,000 of one user.
+	Connections *connlimit.Limit
+	// Evictions logs the clients that the door disconnects for lack of memory. It may be nil.
+	Evictions *evictions.Log
+	// MaxBytes bounds the memory for the commands of one user that are under way. Commands beyond it are refused.
+	// Answers that clients have not taken can have twice as much. Default 256 MiB.
 	MaxBytes int64
 	// MaxReads is how many values are read at a time, for all clients. They come on top of MaxBytes, and have up to
-	// 512 KiB each. Default 1,024.
+	// 512 KiB each. Default: as many as fit into MaxBytes, and at least those of one command.
 	MaxReads int
 	// Stall is how long a client may send nothing in the middle of a command. Default: doors.Stall.
 	Stall time.Duration
@@ -47,6 +53,8 @@ type Options struct {
 	AuthTime time.Duration
 	// Version is the program's version, for INFO.
 	Version string
+	// ClusterVersion returns the version at which the cluster runs. Default: the newest.
+	ClusterVersion func() version.Number
 	// OnConnect, if not nil, is told of each connection, which stop closes as Close would. The door then calls request for
 	// each command, and closed at the end.
 	OnConnect func(address string, stop func()) (request func(doors.Caller), closed func())
@@ -57,25 +65,29 @@ type Options struct {
 
 func (o Options) withDefaults() Options {
 	o.Keyspace = cmp.Or(o.Keyspace, defaultKeyspace)
-	o.MaxConns = cmp.Or(o.MaxConns, defaultMaxConns)
+	o.Connections = cmp.Or(o.Connections, connlimit.New(defaultMaxConns))
 	o.MaxBytes = cmp.Or(o.MaxBytes, defaultMaxBytes)
-	o.MaxReads = cmp.Or(o.MaxReads, defaultMaxReads)
+	o.MaxReads = cmp.Or(o.MaxReads, max(keysAtOnce, int(o.MaxBytes/keys.MaxValueLen)))
 	o.Stall = cmp.Or(o.Stall, doors.Stall)
 	o.AuthTime = cmp.Or(o.AuthTime, defaultAuthTime)
+	if o.ClusterVersion == nil {
+		o.ClusterVersion = func() version.Number { return version.Supported }
+	}
 	return o
 }
 
 // Door serves connections. Make it with New, end it with Close.
 type Door struct {
-	o                   Options
-	memory, connections *share.Pool
-	values              chan struct{} // one for each value that is being read
-	cursors             cursors
-	workers             *workers
-	lastID              atomic.Int64 // of connections
-	began               time.Time
-	tooLate             atomic.Bool // Close has too little time left for further commands
-	mu                  struct {
+	o       Options
+	memory  *share.Pool
+	unsent  *unsent.Budget // values and long answers, until they are sent
+	values  chan struct{}  // one for each value that is being read
+	cursors cursors
+	workers *workers
+	lastID  atomic.Int64 // of connections
+	began   time.Time
+	tooLate atomic.Bool // Close has too little time left for further commands
+	mu      struct {
 		sync.Mutex
 		closed   bool
 		listener net.Listener
@@ -89,7 +101,7 @@ func New(o Options) *Door {
 	o = o.withDefaults()
 	d := &Door{o: o, values: make(chan struct{}, o.MaxReads), workers: newWorkers(), began: time.Now()}
 	d.memory = share.NewPool(share.Limit{Name: "bytes of Redis commands", Max: share.Each(o.MaxBytes)})
-	d.connections = share.NewPool(share.Limit{Name: "Redis connections", Max: share.Each(int64(o.MaxConns))})
+	d.unsent = unsent.New("bytes of unsent Redis replies", 2*max(o.MaxBytes, maxAnswer), o.Stall)
 	d.mu.conns = make(map[*conn]struct{})
 	return d
 }
@@ -130,14 +142,10 @@ const (
 )
 
 func (d *Door) accept(c *conn) {
-	raw := c.raw
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.mu.closed || int64(len(d.mu.conns)) >= share.Each(int64(d.o.MaxConns)) {
-		if d.o.TLS == nil && !d.mu.closed {
-			_, _ = raw.Write([]byte(errFull)) // a new connection has room for it
-		}
-		_ = raw.Close()
+	if d.mu.closed {
+		_ = c.raw.Close()
 		return
 	}
 	d.mu.conns[c] = struct{}{}

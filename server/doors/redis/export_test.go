@@ -3,7 +3,7 @@
 package redisdoor
 
 // Free returns how much of Options.MaxBytes is free.
-func (d *Door) Free() int64 { return d.o.MaxBytes - d.memory.Total() }
+func (d *Door) Free() int64 { return d.o.MaxBytes - d.memory.Total() - d.unsent.Usage()[0].Used }
 
 // MaxUnsent bounds the answers that wait for a client.
 const MaxUnsent = maxUnsent

@@ -59,9 +59,7 @@ func (c *conn) try(ctx context.Context, p *pending, k *redis.Command, args [][]b
 	case k.Each && len(keys) == 1:
 		return removeAll(ctx, ks, keys, a)
 	case returnsValue(k, args):
-		if err := c.beginValue(p); err != nil {
-			return err
-		}
+		c.beginValue(p)
 		defer c.d.endValue()
 		answers, _, err = call(ctx, ks, r, keys[0])
 	default:
@@ -86,15 +84,11 @@ func returnsValue(k *redis.Command, args [][]byte) bool {
 }
 
 // beginValue waits until a value may be read for a command. The caller calls endValue when it has the value.
-func (c *conn) beginValue(p *pending) error {
+func (c *conn) beginValue(p *pending) {
 	for {
 		c.d.values <- struct{}{}
-		if !c.memory.reserve(0) {
-			c.d.endValue()
-			return errBusy
-		}
 		if c.flow.try(p.number) {
-			return nil
+			return
 		}
 		c.d.endValue() // others need it meanwhile
 		c.flow.await(p.number)
@@ -139,15 +133,16 @@ var errReadOnly = errors.New("redis: a read-only command attempted a write")
 func (records) Put(_, _ []byte, _ int64) error { return errReadOnly }
 func (records) Delete([]byte) error            { return errReadOnly }
 
-// read reads the newest values of keys. It reads several at one timestamp, so that it sees all of a transaction or nothing.
+// read reads the newest values of keys. It reads several at one timestamp, which makes that linearizable.
 func (c *conn) read(ctx context.Context, ks *client.Keyspace, p *pending, keys [][]byte) (records, error) {
 	r := records{now: time.Now().UnixMilli(), items: make(map[string]client.Item, len(keys))}
 	var mu sync.Mutex // guards r.items and what p holds
 	one := func(ctx context.Context, key []byte, opts ...client.ReadOption) error {
-		if err := c.beginValue(p); err != nil {
-			return err
-		}
+		c.beginValue(p)
 		defer c.d.endValue()
+		if c.flow.account.Closed() { // nobody would get the value
+			return errBusy
+		}
 		item, err := get(ctx, ks, key, opts...)
 		if err != nil || item.Value == nil {
 			return err

@@ -103,7 +103,7 @@ func flush(c *conn, args [][]byte, a *redis.Answer) error {
 
 // deleteAll deletes all records except those of distributed locks, which other programs may hold (rule O17).
 func deleteAll(ctx context.Context, ks *client.Keyspace, w *client.BulkWriter) error {
-	for item, err := range ks.Scan(ctx, ks.All(), client.KeysOnly()) {
+	for item, err := range ks.Scan(ctx, ks.All(), client.KeysOnly(), client.FreshSnapshot()) {
 		if err == nil && lockqueue.IsKey(item.Key) {
 			var now client.Item
 			if now, err = get(ctx, ks, item.Key); err == nil && (now.Value == nil || lockqueue.IsRecord(item.Key, now.Value)) {

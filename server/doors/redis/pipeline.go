@@ -46,6 +46,7 @@ func (c *conn) awaitCommand() error {
 			return err
 		}
 		p.open = p.open && time.Since(p.idle) < quietTime
+		c.doubt.review(c.begun, p.open)
 	}
 	if !p.open {
 		*p = pipeline{open: true, drained: p.drained}
@@ -69,9 +70,11 @@ func (c *conn) endsPipeline() bool {
 
 // joinBacklog makes the commands that have arrived during a wait at the rate limit part of the pipeline, because they have
 // waited too. Otherwise each of them could wait anew: with TLS, a read returns only what the client has sent in one write.
+// The same holds for those that have arrived before a write's outcome was found to be unknown.
 // REQUIRES: the last command was not answered yet.
 func (c *conn) joinBacklog() {
-	if p := &c.pipeline; p.open && p.delayed > 0 && c.in.in.Buffered() == 0 {
+	waited := c.pipeline.delayed > 0 || c.doubt.lasts()
+	if c.pipeline.open && waited && c.in.in.Buffered() == 0 {
 		_ = c.peek(atAGlance) // an error of the connection comes again
 	}
 }

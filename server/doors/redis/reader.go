@@ -96,6 +96,9 @@ func (r *reader) next() (command, error) {
 // bulks reads the arguments of a command.
 func (r *reader) bulks(n int) (c command, err error) {
 	c.args = make([][]byte, 0, min(n, 8))
+	if n > maxCommand/argumentOverhead {
+		c.refused = errTooLong
+	}
 	name := r.name[:0]
 	for i := range n {
 		line, err := r.line("too big bulk count string")

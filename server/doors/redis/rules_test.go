@@ -17,13 +17,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/protocol/connlimit"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/server/doors/doorstest"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
 
-// TestOrder: commands of a pipeline run at the same time, and still those on one key have their order, and the answers that
-// of the commands.
+// TestOrder: commands of a pipeline run in batches, and still they and their answers have their order.
 func TestOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{})
@@ -143,10 +143,31 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
+// Unread replies filled the share of their owner, whose other connections were then refused.
+func TestU36UnreadPipelinesStarveNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 64 << 20
+		d, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{MaxBytes: limit})
+		c, value := dial(t, "tcp", address), strings.Repeat("v", 500<<10)
+		c.send(bulk("SET", "a", value))
+		require.Equal(t, "+OK\r\n", c.answer())
+		for range 20 {
+			dial(t, "tcp", address).send(strings.Repeat(bulk("GET", "a"), 100))
+			time.Sleep(100 * time.Millisecond)
+			require.Greater(t, d.Free(), int64(-limit/2))
+		}
+
+		c.send(strings.Repeat(bulk("GET", "a"), 20))
+		for range 20 {
+			require.Greater(t, len(c.answer()), len(value))
+		}
+	})
+}
+
 // TestMaxConns: a client too many is told so, in the words by which clients know it.
 func TestMaxConns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{MaxConns: 1})
+		_, address := serve(t, client.KeyspaceOptions{}, redisdoor.Options{Connections: connlimit.New(1)})
 		first := dial(t, "tcp", address)
 		require.Equal(t, "+PONG\r\n", first.do("PING"))
 		second := dial(t, "tcp", address)

@@ -150,7 +150,7 @@ func candidates(ctx context.Context, ks *client.Keyspace, pattern, after []byte,
 	return func(yield func([]byte, error) bool) {
 		some := false
 		scan := func(span client.Span) error {
-			for item, err := range ks.Scan(ctx, span.After(after), client.KeysOnly(), client.Limit(limit)) {
+			for item, err := range ks.Scan(ctx, span.After(after), client.KeysOnly(), client.Limit(limit), client.FreshSnapshot()) {
 				if err != nil || !yield(item.Key, nil) {
 					return err
 				}

@@ -317,7 +317,7 @@ func info(c *conn, args [][]byte, a *redis.Answer) error {
 	up := int64(math.Round(time.Since(c.d.began).Seconds()))
 	sections := []struct{ name, text string }{
 		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nlocus_version:%s\r\nuptime_in_seconds:%d\r\n", speaks, cmp.Or(c.d.o.Version, "dev"), up)},
-		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\n", c.d.clients(), c.d.o.MaxConns)},
+		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\n", c.d.clients(), c.d.o.Connections.Each())},
 		{"Persistence", "loading:0\r\n"},
 		{"Replication", "role:master\r\nconnected_slaves:0\r\n"},
 		{"Cluster", "cluster_enabled:0\r\n"},

@@ -155,8 +155,11 @@ func (w *replyWriter) Write(b []byte) (int, error) {
 	if !w.blocked.Stop() {
 		<-w.done
 	}
+	if err != nil {
+		w.c.flow.account.Close() // further commands that only read are dropped
+	}
 	if err == nil || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) {
-		return n, err // if the client has closed, the commands that have arrived still run
+		return n, err // if the client has closed, the writes that have arrived still run
 	}
 	if tcp, ok := w.c.raw.(interface{ SetLinger(int) error }); ok && errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = tcp.SetLinger(0) // a regular close would wait behind the unread replies

@@ -49,6 +49,8 @@ func (m *missedWatch) remove(args [][]byte) {
 	}
 }
 
+var seed = maphash.MakeSeed()
+
 func hashKeys(args [][]byte) (sum uint64) {
 	for _, key := range args[min(1, len(args)):] {
 		sum += maphash.Bytes(seed, key)

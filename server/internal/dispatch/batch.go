@@ -14,13 +14,16 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/base/boottime"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/unsent"
+	"github.com/locuskv/locus/internal/protocol/witness"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/rpc"
 )
 
 // Bounds of one Batch stream. When they are reached, the node stops reading from the stream, and the flow control of
@@ -35,8 +38,15 @@ const (
 	maxParkedBytes = 8 << 10
 	// streamBytes bounds the bytes of requests, and for scans also the bytes that their answers may hold.
 	streamBytes = 64 << 20
-	// frameBytes bounds a frame of answers. Only a single answer may be larger.
-	frameBytes = 4 << 20
+	// frameBytes bounds a frame of answers. Only a single answer may be larger. A client shows by each frame
+	// that it is not stalled, so frames are short.
+	frameBytes = 256 << 10
+	// shortAnswer is the size up to which an answer is not counted as unsent. It takes about as much as its request.
+	shortAnswer = 1 << 10
+	// fewUnsent is how many bytes a stream may have unsent without being held up when other clients fill the node.
+	fewUnsent = 64 << 10
+	// mostUnsent is how many bytes a stream may have unsent before the results of its views are refused.
+	mostUnsent = 32 << 20
 
 	requestOverhead  = 512
 	mutationOverhead = 128 // the memory of a decoded mutation besides its key and value
@@ -54,12 +64,16 @@ type batchStream struct {
 	execute authorize.Executor
 	// received is when the latest frame came, by the tracker's clock. Its requests share this reading.
 	received atomic.Int64
+	caller   witness.Stream
 
+	inFlight atomic.Int64        // the holders of requests; always 0 for a local stream
 	requests *semaphore.Weighted // in flight
 	waits    *semaphore.Weighted // in flight, and perhaps parked
 	bytes    *semaphore.Weighted
 	pages    pagePacer
-	watches  *share.Account // of shares.watchBytes; a request whose stream ends may never be answered
+	unsent   *unsent.Account // the answers that are queued or being sent; it is closed when the stream ends
+	sending  int64           // the part of it in the last frame; only nextFrame uses it
+	watches  *share.Account  // of shares.watchBytes; a request whose stream ends may never be answered
 
 	mu struct {
 		sync.Mutex
@@ -73,6 +87,7 @@ type batchStream struct {
 // answered is an answer that waits to be sent, and what it occupies until then.
 type answered struct {
 	response *locuspb.Response
+	size     int
 	occupied
 }
 
@@ -102,7 +117,14 @@ type Guard func(ctx context.Context, next authorize.Executor) authorize.Executor
 func (d *Dispatcher) Serve(call locuspb.Locus_BatchServer, from Origin, guard Guard) error {
 	b, stream := newBatchStream(d, from), d.c.Frames.Accept(call)
 	ctx, cancel := context.WithCancel(call.Context())
-	ctx = b.open(ctx, guard)
+	if from == FromNode {
+		b.unsent = d.c.Unsent.OpenApart()
+	} else {
+		// The whole connection ends, because gRPC would keep what it has of an ended stream.
+		b.unsent = d.c.Unsent.Open(func() { rpc.Evict(call.Context()) })
+	}
+	context.AfterFunc(ctx, b.drop)
+	ctx = b.open(context.WithValue(ctx, receiverKey{}, b.unsent), guard)
 	defer b.watches.Close()
 	defer cancel()
 	b.sender = frames.NewSender(func() frames.Message { return b.nextFrame(ctx) }, d.c.Turns)
@@ -135,6 +157,22 @@ func (b *batchStream) open(ctx context.Context, guard Guard) context.Context {
 	return context.WithValue(ctx, streamEndKey{}, ctx.Done())
 }
 
+// drop frees the answers of a stream that has ended. Its parked requests may keep the stream itself for long.
+func (b *batchStream) drop() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.unsent.Close()
+	b.mu.done = nil
+}
+
+type receiverKey struct{}
+
+// receiverOf returns the account of the stream on which a request has come; nil if it came in another way.
+func receiverOf(ctx context.Context) raftstore.Receiver {
+	r, _ := ctx.Value(receiverKey{}).(raftstore.Receiver)
+	return r
+}
+
 type streamEndKey struct{}
 
 // streamEnd returns a channel that is closed when the stream of a request has ended; nil if it came in another way.
@@ -145,18 +183,22 @@ func streamEnd(ctx context.Context) <-chan struct{} {
 
 // receive dispatches the requests of a frame. If no further frame has arrived, it also sends the answers that are ready.
 func (b *batchStream) receive(ctx context.Context, frame *locuspb.BatchRequest, idle bool) error {
-	clockErr, arrived := b.d.c.Clock.Update(hlc.Timestamp(frame.Clock)), time.Duration(0)
+	clockErr := b.d.c.Clock.Update(hlc.Timestamp(frame.Clock))
+	witnessed := b.caller.Observe(frame.CallerClock, b.d.c.Machine.ID(), b.d.c.Machine.Monotonic())
 	b.received.Store(int64(b.d.c.Tracker.Now()))
 	b.cork(true)
 	for _, req := range frame.Requests {
+		if b.unsent.Held() > fewUnsent && b.unsent.Full() {
+			b.uncork()
+			b.unsent.Await()
+		}
 		used, err := b.enter(ctx, req)
 		if err != nil {
 			return err
 		}
-		if arrived == 0 && req.GetGet() != nil {
-			arrived = boottime.Now() // for all gets of the frame
-		}
-		b.start(ctx, req, used, clockErr, arrived, func(resp *locuspb.Response) { b.answer(resp, used) })
+		b.inFlight.Add(used.slots[slotRequest])
+		req.Witness = witnessed
+		b.start(ctx, req, used, clockErr, func(resp *locuspb.Response) { b.answer(resp, used) })
 	}
 
 	switch {
@@ -190,8 +232,7 @@ func (b *batchStream) enter(ctx context.Context, req *locuspb.Request) (used occ
 
 // start checks a request that has entered the stream, and executes it. refusal is the fault of its frame, or nil.
 func (b *batchStream) start(
-	ctx context.Context, req *locuspb.Request, used occupied, refusal error, arrived time.Duration,
-	done func(*locuspb.Response),
+	ctx context.Context, req *locuspb.Request, used occupied, refusal error, done func(*locuspb.Response),
 ) {
 	if err := cmp.Or(checkSize(req, used.weight), b.d.checkIdempotency(req), refusal); err != nil {
 		resp := kvclient.ErrorResponse(err)
@@ -199,15 +240,24 @@ func (b *batchStream) start(
 		done(resp)
 		return
 	}
-	b.execute(ctx, req, arrived, done)
+	b.execute(ctx, req, done)
 }
 
-func (b *batchStream) dispatch(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+func (b *batchStream) dispatch(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 	if req.GetChanges() != nil {
 		b.changes(ctx, req, done)
 		return
 	}
-	b.d.dispatch(ctx, req, b.from, arrived, time.Duration(b.received.Load()), done)
+
+	crowded := b.inFlight.Load() > fewReads && b.d.underWay.Load() >= fewRequests
+	if crowded && (req.GetGet() != nil || req.GetScan() != nil) {
+		var err error
+		if done, err = b.d.shares.take(ctx, b.d.shares.reads, 1, done); err != nil {
+			done(b.d.enrich(req, kvclient.ErrorResponse(err)))
+			return
+		}
+	}
+	b.d.dispatch(ctx, req, b.from, time.Duration(b.received.Load()), done)
 }
 
 // slotOf returns the kind of slot that a request needs. It acquires one of waits for a request that waits for a task. If
@@ -231,16 +281,20 @@ func (b *batchStream) slotOf(req *locuspb.Request) slot {
 	return slotWait
 }
 
-// admit acquires n units of bound. Before it waits, it releases the answers that are held back, since sending them may
-// free what it waits for.
+// admit acquires n units of bound.
 func (b *batchStream) admit(ctx context.Context, bound *semaphore.Weighted, n int64) error {
 	if bound.TryAcquire(n) {
 		return nil
 	}
+	b.uncork()
+	return bound.Acquire(ctx, n)
+}
+
+// uncork releases the answers that are held back before the stream waits, since sending them may make room.
+func (b *batchStream) uncork() {
 	if b.cork(false) {
 		b.sender.Wake()
 	}
-	return bound.Acquire(ctx, n)
 }
 
 // cork holds answers back, or releases them. It reports whether any are waiting.
@@ -311,6 +365,8 @@ func tooLarge(resp *locuspb.Response, size int) *locuspb.Response {
 	return small
 }
 
+var errBehind = api.ToProto(&api.OverloadedError{What: "the client's queue of responses", RetryAfter: sharePause})
+
 // responseSize estimates the size of an answer in bytes.
 func responseSize(resp *locuspb.Response) int {
 	switch r := resp.Result.(type) {
@@ -326,12 +382,24 @@ func responseSize(resp *locuspb.Response) int {
 
 // answer queues an answer, which occupies its slot and its weight until the sender takes it.
 func (b *batchStream) answer(resp *locuspb.Response, used occupied) {
-	if used.slots[slotNone] > 0 {
-		used.pages = int64(resp.SizeVT())
-		b.pages.unsent(used.pages)
+	size := responseSize(resp)
+	switch {
+	case size > maxAnswer:
+		resp = tooLarge(resp, size)
+		size = shortAnswer
+	case size > shortAnswer && resp.GetCall().GetReadOnly() && b.unsent.Held() > mostUnsent:
+		// Views that have entered the stream do not wait for room, but the client can repeat them.
+		resp = &locuspb.Response{Id: resp.Id, Error: errBehind}
+		size = shortAnswer
+	case size > shortAnswer:
+		used.unsent = int64(size)
+		b.unsent.Add(used.unsent)
 	}
+
 	b.mu.Lock()
-	b.mu.done = append(b.mu.done, answered{resp, used})
+	if !b.unsent.Closed() {
+		b.mu.done = append(b.mu.done, answered{resp, size, used})
+	}
 	corked := b.mu.corked
 	b.mu.Unlock()
 	if !corked {
@@ -342,18 +410,24 @@ func (b *batchStream) answer(resp *locuspb.Response, used occupied) {
 // nextFrame returns the next frame of answers, or nil. A stream that has ended, for example because its user has lost a
 // permission, sends nothing more (rule U10).
 func (b *batchStream) nextFrame(ctx context.Context) frames.Message {
+	if b.sending > 0 { // the sender takes no frame before the last one is sent
+		b.unsent.Add(-b.sending)
+	}
 	responses, used := b.take()
+	b.sending = used.unsent
 	if len(responses) == 0 || ctx.Err() != nil {
 		return nil
 	}
-	b.release(used) // the sender takes no further frame before this one is sent
+	b.inFlight.Add(-used.slots[slotRequest])
+	b.release(used)
 	return &locuspb.BatchResponse{Clock: uint64(b.d.c.Clock.Hint()), Responses: responses}
 }
 
 // occupied is what a request, or the requests of a frame of answers, occupy until the sender takes the answers.
 type occupied struct {
-	slots         [slots]int64
-	weight, pages int64
+	slots  [slots]int64
+	weight int64
+	unsent int64 // the bytes in batchStream.unsent, which stay there until the answers are sent
 }
 
 func (b *batchStream) release(used occupied) {
@@ -362,9 +436,6 @@ func (b *batchStream) release(used occupied) {
 		b.waits.Release(n)
 	}
 	b.bytes.Release(used.weight)
-	if used.pages > 0 {
-		b.pages.unsent(-used.pages)
-	}
 }
 
 // take removes the answers for one frame.
@@ -373,24 +444,18 @@ func (b *batchStream) take() (responses []*locuspb.Response, used occupied) {
 	defer b.mu.Unlock()
 	bytes := 0
 	for _, a := range b.mu.done {
-		size := int(a.pages)
-		if size == 0 {
-			size = responseSize(a.response)
-		}
-		if size > maxAnswer {
-			a.response = tooLarge(a.response, size)
-			size = responseSize(a.response)
-		}
-		if len(responses) > 0 && bytes+size > frameBytes {
+		if len(responses) > 0 && bytes+a.size > frameBytes {
 			break
 		}
-		bytes += size
+		bytes += a.size
 		responses = append(responses, a.response)
-		used.weight, used.pages = used.weight+a.weight, used.pages+a.pages
+		used.weight += a.weight
+		used.unsent += a.unsent
 		for slot, n := range a.slots {
 			used.slots[slot] += n
 		}
 	}
+	clear(b.mu.done[:len(responses)]) // the array must not keep the answers that have left it
 	if b.mu.done = b.mu.done[len(responses):]; len(b.mu.done) == 0 {
 		b.mu.done = nil
 	}

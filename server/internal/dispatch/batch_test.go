@@ -282,3 +282,13 @@ func TestIdempotencyKeysNeedTheirVersion(t *testing.T) {
 	require.Zero(t, s.asked.Load())
 	require.NoError(t, send(make([]byte, 16)))
 }
+
+// With frames of 4 MiB, a client on a slow link took none for seconds, and counted as stalled.
+func TestU36FramesShowProgress(t *testing.T) {
+	b := newBatchStream(nil, FromClient)
+	for range 100 {
+		b.mu.done = append(b.mu.done, answered{response: &locuspb.Response{}, size: 64 << 10})
+	}
+	responses, _ := b.take()
+	require.Len(t, responses, 4)
+}

@@ -33,7 +33,7 @@ func (d *Dispatcher) call(ctx context.Context, req *locuspb.Request, call *locus
 	d.admit(ctx, tl, end, func(ctx context.Context, wait bool) (ready bool, err error) {
 		held, ready, err = d.admitCall(ctx, req, call, wait)
 		return ready, err
-	}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, end) })
+	}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl, Receiver: receiverOf(ctx)}, end) })
 }
 
 // admitCall resolves the function and sets its version in the call, so that the version that was checked is the one

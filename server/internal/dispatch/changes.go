@@ -82,7 +82,7 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 
 // changes executes a stream's request for changes. Beyond its user's share the request is not parked, so the watcher polls.
 func (b *batchStream) changes(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
-	size, feed := raftstore.WatchBytes(req), raftstore.Feed{Pacer: &b.pages}
+	size, feed := raftstore.WatchBytes(req), raftstore.Feed{Pacer: b}
 	if b.watches.Take(size) != nil {
 		size, feed.NoRoom = 0, true
 	}
@@ -95,31 +95,41 @@ func (b *batchStream) changes(ctx context.Context, req *locuspb.Request, done fu
 // maxPagesMade bounds the pages that are being made for one stream. Their size is not known yet.
 const maxPagesMade = 8
 
-// pagePacer is the raftstore.Pacer of a stream. No page is made while streamBytes of pages are unsent, so a client that does
-// not read costs a bounded amount of memory, however many watches it has.
+// pagePacer has the requests for changes of a stream that wait for their turn.
 type pagePacer struct {
 	mu      sync.Mutex
 	making  int
-	bytes   int64
 	waiting []func()
 }
 
-func (p *pagePacer) Enter(f func()) { p.change(func() { p.waiting = append(p.waiting, f) }) }
-func (p *pagePacer) Leave()         { p.change(func() { p.making-- }) }
+// Enter implements raftstore.Pacer. No page is made while the stream is full, or after it has ended.
+func (b *batchStream) Enter(f func()) {
+	start := func() {
+		if !b.unsent.Closed() {
+			f()
+		}
+	}
+	b.changePages(func() { b.pages.waiting = append(b.pages.waiting, start) })
+}
 
-// unsent counts the bytes of pages that wait to be sent, or with a negative number those that were sent.
-func (p *pagePacer) unsent(bytes int64) { p.change(func() { p.bytes += bytes }) }
+// Leave implements raftstore.Pacer.
+func (b *batchStream) Leave() { b.changePages(func() { b.pages.making-- }) }
 
-// change changes the state, and starts the pages for which there is room then.
-func (p *pagePacer) change(f func()) {
+// changePages changes the state of the pacer, and starts the pages whose turn it is then.
+func (b *batchStream) changePages(f func()) {
+	p := &b.pages
 	p.mu.Lock()
 	f()
-	for len(p.waiting) > 0 && p.making < maxPagesMade && p.bytes < streamBytes {
+	for len(p.waiting) > 0 && p.making < maxPagesMade {
 		start := p.waiting[0]
 		p.waiting[0], p.waiting = nil, p.waiting[1:]
 		p.making++
 		p.mu.Unlock()
-		start()
+		if b.unsent.Full() {
+			b.unsent.Later(start)
+		} else {
+			start()
+		}
 		p.mu.Lock()
 	}
 	p.mu.Unlock()

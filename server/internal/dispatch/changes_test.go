@@ -28,7 +28,6 @@ func (s *pagingStore) ReadChanges(req *locuspb.Request, f raftstore.Feed, done f
 		done(&locuspb.Response{Id: req.Id, Result: &locuspb.Response_Changes{Changes: s.page}})
 		f.Pacer.Leave()
 	})
-	s.asked.Add(1)
 }
 
 func changesRequest(id uint64, span keys.Span) *locuspb.Request {
@@ -40,7 +39,8 @@ func TestPagesWaitForTheirReader(t *testing.T) {
 	t.Parallel()
 	const requests = 200
 	s := &pagingStore{page: &locuspb.ChangesResponse{Changes: []*locuspb.Change{{Value: make([]byte, 1<<20)}}}}
-	locus, _ := serveBatch(t, newTestDispatcher(t, s))
+	d := newTestDispatcher(t, s)
+	locus, _ := serveBatch(t, d)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	stream, err := locus.Batch(ctx)
@@ -50,9 +50,9 @@ func TestPagesWaitForTheirReader(t *testing.T) {
 		frame.Requests = append(frame.Requests, changesRequest(id, keys.KeyspaceSpan(1)))
 	}
 	require.NoError(t, stream.Send(frame))
-	eventually(t, "all requests have arrived", func() bool { return s.asked.Load() == requests })
-	require.Less(t, s.made.Load(), int64(2*streamBytes>>20), "the unsent pages, and those in the buffers of gRPC")
+	eventually(t, "the stream is full", func() bool { return d.c.Unsent.Usage()[0].Used > 12<<20 })
 	for got := 0; got < requests; {
+		require.Less(t, int(s.made.Load())-got, 40, "the unsent pages, and those in the buffers of gRPC")
 		answers, err := stream.Recv()
 		require.NoError(t, err)
 		got += len(answers.Responses)

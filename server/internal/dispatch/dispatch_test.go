@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/unsent"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
@@ -55,7 +56,7 @@ func newTestDispatcher(t testing.TB, s Store) *Dispatcher {
 		{Name: "hashed", Id: 3, Partition: 1}, {Name: "dropped", Id: 4, Dropped: true},
 	}})
 	return New(Config{
-		CommandBytes: 32 << 20, WatchBytes: 8 << 20,
+		CommandBytes: 32 << 20, WatchBytes: 8 << 20, Unsent: unsent.New("unsent", 128<<20, time.Hour),
 		Store: s, Clock: hlc.NewClock(time.Now, 0), Map: m, Refetch: func(context.Context) error { return nil },
 		Disk: &datadir.Admission{Self: 1, Disk: plenty(), Map: m, Store: s}, Loads: load.NewTracker(1, 1, time.Second, time.Now),
 		Functions: functions.NewManager(functions.Config{

@@ -27,8 +27,11 @@
 //
 // A stream has at most 1,024 ordinary requests in flight, 4,096 that wait for a task or a key, and 64 MiB of requests
 // and of answers to scans. At the bound of requests or bytes the stream is not read, and at the bound of waiting
-// requests a further one does not wait. These bounds also limit the goroutines that fetch. No page of changes is made
-// for a stream while 64 MiB of its pages are unsent. Four calls without a key run at a time for each CPU.
+// requests a further one does not wait. These bounds also limit the goroutines that fetch. Four calls without a key run
+// at a time for each CPU.
+//
+// Unsent answers count against the stream and the node (package unsent). While a stream is full, it is not read, and
+// its gets, scans, read-only calls and pages of changes wait. Once it has ended, they are dropped.
 //
 // Start reading at dispatch.go, which has one case for each operation, and then batch.go, which serves a stream.
 package dispatch

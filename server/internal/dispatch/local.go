@@ -22,11 +22,13 @@ var expired = func() context.Context {
 // response may point into the store's caches.
 func (d *Dispatcher) OpenLocal(ctx context.Context, guard Guard, deliver func(*locuspb.Response)) rawclient.Send {
 	b := newBatchStream(d, FromClient)
+	b.unsent = d.c.Unsent.Open(nil) // it stays empty, because the door counts what it has not sent
 	ctx = b.open(ctx, guard)
 	context.AfterFunc(ctx, b.watches.Close)
 
 	return func(sent *locuspb.Request, by rawclient.Caller) bool {
 		req, patience := clone(sent), ctx
+		req.Witness = by.Witness
 		if by.Lends {
 			patience = expired
 		}
@@ -45,9 +47,9 @@ func (d *Dispatcher) OpenLocal(ctx context.Context, guard Guard, deliver func(*l
 			}
 		}
 		if req.GetCall() != nil || req.GetProcedure() != nil { // only views need the caller
-			b.start(rawclient.WithCaller(ctx, by), req, used, nil, 0, done)
+			b.start(rawclient.WithCaller(ctx, by), req, used, nil, done)
 		} else {
-			b.start(ctx, req, used, nil, 0, done)
+			b.start(ctx, req, used, nil, done)
 		}
 		return true
 	}

@@ -3,7 +3,6 @@ package dispatch
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -16,7 +15,7 @@ import (
 )
 
 // read executes a get or a scan, if the keyspace exists.
-func (d *Dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.Span, from Origin, arrived time.Duration, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+func (d *Dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.Span, from Origin, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	id, ok := keys.KeyspaceOf(span.Start)
 	if ok && id == kvclient.SystemKeyspace && from != FromNode {
 		if err := rangerun.CheckSecret(span); err != nil {
@@ -29,7 +28,7 @@ func (d *Dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 		return
 	}
 	if ok && (id == kvclient.SystemKeyspace || d.c.Map.Living(id)) && keys.KeyspaceSpan(id).ContainsSpan(span) {
-		d.guardRead(ctx, req, span.Start, arrived, tl, finish) // fast path: everything needed is known
+		d.guardRead(ctx, req, span.Start, tl, finish) // fast path: everything needed is known
 		return
 	}
 	d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
@@ -38,7 +37,7 @@ func (d *Dispatcher) read(ctx context.Context, req *locuspb.Request, span keys.S
 			err = &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
 		}
 		return ready, err
-	}, func() { d.guardRead(ctx, req, span.Start, arrived, tl, finish) })
+	}, func() { d.guardRead(ctx, req, span.Start, tl, finish) })
 }
 
 func (d *Dispatcher) names() naming.Guard {
@@ -46,14 +45,14 @@ func (d *Dispatcher) names() naming.Guard {
 }
 
 // guardRead starts a read that begins at key, unless it is for a time before the keyspace got its name.
-func (d *Dispatcher) guardRead(ctx context.Context, req *locuspb.Request, key []byte, arrived time.Duration, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+func (d *Dispatcher) guardRead(ctx context.Context, req *locuspb.Request, key []byte, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	switch first, err := d.names().Admit(req, key); {
 	case err != nil:
 		finish(kvclient.ErrorResponse(err))
 	case first == nil: // without allocating a closure
-		d.startRead(ctx, req, arrived, tl, finish)
+		d.startRead(ctx, req, tl, finish)
 	default:
-		d.after(first, tl, finish, func() { d.startRead(ctx, req, 0, tl, finish) })
+		d.after(first, tl, finish, func() { d.startRead(ctx, req, tl, finish) })
 	}
 }
 
@@ -74,8 +73,8 @@ func (d *Dispatcher) after(first *locuspb.Request, tl *timeline.Timeline, failed
 }
 
 // startRead passes a read to the store. A reservation that it makes ends with its stream.
-func (d *Dispatcher) startRead(ctx context.Context, req *locuspb.Request, arrived time.Duration, tl *timeline.Timeline, finish func(*locuspb.Response)) {
-	o := raftstore.RequestOptions{Arrived: arrived, Timeline: tl}
+func (d *Dispatcher) startRead(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+	o := raftstore.RequestOptions{Timeline: tl, Receiver: receiverOf(ctx)}
 	if req.GetGet().GetReserve() != nil {
 		o.Gone = streamEnd(ctx)
 	}

@@ -12,10 +12,15 @@ import (
 )
 
 const (
-	// While fewer than fewRequests are under way on a node, calls and writes below smallWrite are not counted. Together
-	// they take a small part of each limit, and counting would slow every put.
+	// While fewer than fewRequests are under way on a node, reads, calls and writes below smallWrite are not counted.
+	// Together they take a small part of each limit, and counting would slow every put.
 	fewRequests = 2048
 	smallWrite  = 2 << 10
+	// userReads bounds the gets and scans of one user, which take about 2 kB each while they wait for a worker. It is
+	// more than the streams can have that stall without being disconnected (package unsent).
+	userReads = 16 * StreamRequests
+	// A stream with at most fewReads requests needs no share, so the user's other clients cannot shut it out.
+	fewReads = 8
 	// sharePause is how long a client waits after it was refused for lack of a share.
 	sharePause = 20 * time.Millisecond
 )
@@ -23,7 +28,7 @@ const (
 // shares divides the store's limits on requests under way between the users (rule U24). The store itself knows no
 // users, and refuses everybody at its limits.
 type shares struct {
-	writeBytes, calls, optimistic, transactions, taskWaits, watchBytes *share.Pool
+	reads, writeBytes, calls, optimistic, transactions, taskWaits, watchBytes *share.Pool
 
 	claimant func(context.Context) share.Claimant
 }
@@ -34,6 +39,7 @@ func newShares(c Config) *shares {
 	}
 	return &shares{
 		claimant:     authorize.ClaimantOf,
+		reads:        pool("reads under way", share.Each(userReads)),
 		writeBytes:   pool("bytes of writes under way", c.CommandBytes),
 		calls:        pool("calls under way", raftstore.MaxReadCalls),
 		optimistic:   pool("optimistic calls under way", raftstore.MaxOptimisticCalls),
@@ -46,7 +52,10 @@ func newShares(c Config) *shares {
 // Usage returns the use of the limits on requests under way.
 func (d *Dispatcher) Usage() []share.Usage {
 	s := d.shares
-	return []share.Usage{s.writeBytes.Usage(), s.calls.Usage(), s.optimistic.Usage(), s.transactions.Usage(), s.taskWaits.Usage(), s.watchBytes.Usage()}
+	return []share.Usage{
+		s.reads.Usage(), s.writeBytes.Usage(), s.calls.Usage(), s.optimistic.Usage(), s.transactions.Usage(),
+		s.taskWaits.Usage(), s.watchBytes.Usage(),
+	}
 }
 
 // admit takes the shares that a client's request needs while underWay others are running. It returns done, extended

@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/frames"
 	"github.com/locuskv/locus/internal/protocol/share"
 )
 
@@ -38,4 +39,30 @@ func TestU24WritesUnderWay(t *testing.T) {
 		require.Zero(t, d.shares.writeBytes.Total())
 		require.NoError(t, put("greedy"))
 	}
+}
+
+// The gets of 200 clients waited for the workers in 400 MB. A client with few of them must not be shut out.
+func TestReadsUnderWayAreBounded(t *testing.T) {
+	s := &fakeStore{do: func(*locuspb.Request, func(*locuspb.Response)) {}}
+	d := newTestDispatcher(t, s)
+	d.shares.claimant = func(context.Context) share.Claimant { return share.Claimant{Owner: "ann"} }
+	stream := func(gets int) *batchStream {
+		b, frame := newBatchStream(d, FromClient), new(locuspb.BatchRequest)
+		b.unsent, b.execute = d.c.Unsent.Open(nil), b.dispatch
+		b.sender = frames.NewSender(nil, nil)
+		for id := range uint64(gets) {
+			frame.Requests = append(frame.Requests, get(id))
+		}
+		require.NoError(t, b.receive(t.Context(), frame, false))
+		return b
+	}
+
+	const streams = 30
+	for range streams {
+		stream(StreamRequests)
+	}
+	require.LessOrEqual(t, s.asked.Load(), int64(fewRequests+userReads+streams*fewReads))
+	refused, _ := stream(fewReads + 1).take()
+	require.Len(t, refused, 1)
+	require.ErrorContains(t, api.FromProto(refused[0].Error), "reads under way")
 }

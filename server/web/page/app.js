@@ -184,6 +184,7 @@ function renderMigrations({ migrations }) {
         { label: "changed", class: "number", of: count(m.changed) },
       ],
     })), "compact"),
+    items.map((m) => m.waits_for && failure(visible(`${m.name} waits: ${m.waits_for}`))),
     items.map((m) => m.error && failure(visible(`${m.name} stopped${m.row ? ` at row ${m.row}` : ""}: ${m.error}`))),
   ]);
 }

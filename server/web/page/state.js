@@ -51,7 +51,7 @@
 /**
  * @typedef {Record<"function" | "key" | "error", string> & {due: number}} Task
  * @typedef {Record<"name" | "table" | "state", string> & Record<"visited" | "changed", number>
- *   & {row?: string, error?: string}} Migration
+ *   & {row?: string, error?: string, waits_for?: string}} Migration
  * @typedef {object} App
  * @property {string} module
  * @property {boolean} unfinished

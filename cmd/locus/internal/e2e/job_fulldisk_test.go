@@ -5,6 +5,8 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testutil/appguest"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
@@ -87,5 +90,46 @@ func TestJobsOnAFullDisk(t *testing.T) {
 		require.Empty(t, behind())
 		locus(t, env, "scan", "-k", "logs").is(t, "a/1/gone\t\n")
 		require.NotContains(t, locus(t, env, "status").out, "jobs")
+	})
+}
+
+func TestAMigrationSaysThatItWaitsForDiskSpace(t *testing.T) {
+	const tables = `"tables": [{"name": "seats", "key": ["id:integer"]}], "queues": ["mail"]`
+	const migrating = `{` + tables + `, "functions": [{"name": "fill"}], "migrations": [{"name": "fill", "table": "seats"}]}`
+	dir := t.TempDir()
+	save(t, dir, "1.wasm", string(appguest.Module(`{`+tables+`, "functions": [{"name": "do"}]}`)))
+	save(t, dir, "2.wasm", string(appguest.Module(migrating, `fill=[{"op": "nothing"}]`)))
+	save(t, dir, "3.wasm", string(appguest.Module(migrating, `fill=[{"op": "queue.enqueue", "queue": "mail", "payload": 1}]`)))
+	inFakeTime(t, func(t *testing.T) {
+		const minFree = 1 << 40
+		var host *simnet.Host
+		c := locustest.New(t, locustest.Configure(func(_ int, o *server.Options) {
+			o.MinFreeBytes, host = minFree, simnet.Of(t).Host(o.Data)
+			host.SetFreeBytes(2 * minFree)
+		}))
+		env := map[string]string{"LOCUS_ADDR": c.Addrs()[0]}
+		deploy := func(file string) answer { return locus(t, env, "deploy", "--app", "shop", filepath.Join(dir, file)) }
+		require.Zero(t, deploy("1.wasm").code)
+		for id := range 200 {
+			succeeds(t, env, fmt.Sprintf(`table put shop:seats {"id":%d}`, id))
+		}
+
+		// The migration fails at first, so that its job can be slowed down.
+		require.Contains(t, deploy("2.wasm").err, "it is paused")
+		jobs, err := c.DB.Jobs(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, c.DB.Job(jobs[0].ID).SetRate(t.Context(), 10))
+		deployed := make(chan answer, 1)
+		go func() { deployed <- deploy("3.wasm") }()
+
+		time.Sleep(5 * time.Second)
+		host.SetFreeBytes(1)
+		time.Sleep(25*time.Second + time.Second/3)
+		assert.Regexp(t, `fill +seats +waiting .* the disk of store s1 is nearly full`, succeeds(t, env, "app show shop").out)
+		host.SetFreeBytes(2 * minFree)
+
+		progress := (<-deployed).err
+		assert.Equal(t, 1, strings.Count(progress, "fill waits: the disk of store s1 is nearly full"), progress)
+		assert.Regexp(t, `fill +seats +done`, succeeds(t, env, "app show shop").out)
 	})
 }

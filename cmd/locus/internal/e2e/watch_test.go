@@ -165,7 +165,7 @@ func TestWatch(t *testing.T) {
 		put := func(t *testing.T, args ...string) { locus(t, env, append([]string{"put"}, args...)...).is(t, "") }
 
 		simnet.Step(t, "an expired record is a delete with its expiry time", func(t *testing.T) {
-			p := background(t, env, "watching keyspace default", "watch", "brief", "--expiries", "--previous")
+			p := background(t, env, "watching keyspace default", "watch", "brief", "--previous")
 			put(t, "brief", "v", "--ttl", "100ms")
 			require.Contains(t, p.line(t), `"kind":"put"`)
 			require.Regexp(t, `^{"kind":"delete","key":"brief","previous":"v","expires":"20.*Z"}`, withoutTimestamps(p.line(t)))

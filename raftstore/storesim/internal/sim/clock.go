@@ -10,6 +10,7 @@ type Clock struct {
 	// The monotonic reading was base when the world's time was since.
 	since, base time.Duration
 	offset      time.Duration // of the wall clock from the monotonic reading
+	stopped     bool
 }
 
 // NewClock makes a clock. It shows the world's time, and its wall clock is ahead by offset.
@@ -25,8 +26,17 @@ func (c *Clock) SetRate(ppm int64) {
 	c.ppm = ppm
 }
 
+// Stop stops the clock, as a hypervisor does. Real goes by the rate that it has after Start.
+func (c *Clock) Stop() { c.base, c.stopped = c.Monotonic(), true }
+
+// Start lets a stopped clock continue from its reading.
+func (c *Clock) Start() { c.since, c.stopped = c.w.now, false }
+
 // Monotonic is the monotonic reading, which never goes back.
 func (c *Clock) Monotonic() time.Duration {
+	if c.stopped {
+		return c.base
+	}
 	d := int64(c.w.now - c.since)
 	return c.base + time.Duration(d+d/million*c.ppm+d%million*c.ppm/million)
 }

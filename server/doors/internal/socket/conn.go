@@ -12,10 +12,14 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/protocol/callframe"
+	"github.com/locuskv/locus/internal/protocol/evictions"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/witness"
 )
 
 const (
@@ -51,9 +55,11 @@ type conn struct {
 	// mu guards the fields below. Unless they say otherwise, the methods after finish require it, and release it
 	// while they do a job.
 	mu         sync.Mutex
-	summoned   sync.Cond // idle goroutines wait here
-	progressed sync.Cond // signals room in the outbox, and the end of a send
-	inbox      []byte    // the frames that have been read, and have not begun
+	summoned   sync.Cond        // idle goroutines wait here
+	progressed sync.Cond        // signals room in the outbox, and the end of a send
+	inbox      []byte           // the frames that have been read, and have not begun
+	witness    *locuspb.Witness // of the message in the inbox, or nil
+	caller     witness.Stream
 	unanswered map[uint32]*exchange
 	outbox     []byte            // the next message, or nil
 	outSince   time.Time         // when its first frame was added
@@ -186,6 +192,7 @@ func (c *conn) read() {
 	c.mu.Lock()
 	if err == nil { // otherwise nobody reads again
 		c.inbox, c.reading = message, false
+		c.witness = nil
 	}
 }
 
@@ -198,10 +205,20 @@ func (c *conn) begin() {
 	case err != nil, known != nil && len(frame.Head) > 0: // the client is broken, or has used an id twice
 		c.closing = true
 		c.cut()
+	case frame.ID == callframe.ClockID:
+		c.observe(frame)
 	case known != nil:
 		known.cancel()
 	case len(frame.Head) > 0: // otherwise it cancels a request that has been answered
 		c.serve(newExchange(c, frame))
+	}
+}
+
+// observe takes the witness for the rest of the inbox from the frame with the client's clock.
+func (c *conn) observe(frame callframe.Frame) {
+	if monotonic, bootID := frame.Clock(); bootID != "" {
+		clock := &locuspb.CallerClock{Machine: machine.IDOf(bootID), Monotonic: monotonic}
+		c.witness = c.caller.Observe(clock, c.o.Machine.ID(), c.o.Machine.Monotonic())
 	}
 }
 
@@ -274,6 +291,14 @@ func (c *conn) send() {
 	}
 	c.mu.Unlock()
 
+	if len(message) >= fullOutbox {
+		account := c.o.Writing.Open(func() {
+			c.o.Evictions.Report(c.raw.RemoteAddr(), evictions.Unsent)
+			c.cut()
+		})
+		account.Add(2 * callframe.MaxMessage) // the next message fills meanwhile
+		defer account.Close()
+	}
 	callframe.Stamp(message, uint64(c.o.Store), float64(time.Now().UnixMilli()), c.clock())
 	if c.ws.Write(context.Background(), websocket.MessageBinary, message) != nil {
 		c.cut()

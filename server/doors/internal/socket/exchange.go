@@ -46,7 +46,8 @@ type exchange struct {
 // newExchange copies the frame, because a slow request would otherwise keep its whole message in memory.
 func newExchange(c *conn, f callframe.Frame) *exchange {
 	x := &exchange{c: c, id: f.ID, head: string(f.Head), body: bytes.Clone(f.Body), header: make(http.Header)}
-	x.ctx, x.cancel = context.WithCancel(calltrace.With(c.base.Context(), &calltrace.Trace{OnWait: c.relieve}))
+	trace := &calltrace.Trace{OnWait: c.relieve, Witness: c.witness}
+	x.ctx, x.cancel = context.WithCancel(calltrace.With(c.base.Context(), trace))
 	return x
 }
 

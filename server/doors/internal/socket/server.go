@@ -17,6 +17,7 @@ package socket
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"math"
@@ -27,9 +28,12 @@ import (
 	"github.com/coder/websocket"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/evictions"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/unsent"
 )
 
 // Options configure a Server. All are required.
@@ -38,10 +42,16 @@ type Options struct {
 	Handler http.Handler
 	// Store is told to the clients.
 	Store ids.StoreID
+	// Machine is that of the node, with whose clock those of the clients are compared. Default machine.Real.
+	Machine machine.Machine
 	// Heartbeat is how often a silent socket gets a ping, and how long its client may take to answer.
 	Heartbeat time.Duration
 	// Unsent bounds the bytes that handlers hold while they wait for room. A response that does not fit fails.
 	Unsent *share.Pool
+	// Writing counts the messages of all sockets while they wait for their clients.
+	Writing *unsent.Budget
+	// Evictions logs the clients that Writing disconnects. It may be nil.
+	Evictions *evictions.Log
 }
 
 // Server serves sockets. Make it with NewServer, and end it with Close.
@@ -56,6 +66,7 @@ type Server struct {
 
 // NewServer makes a server. It does no I/O.
 func NewServer(o Options) *Server {
+	o.Machine = cmp.Or(o.Machine, machine.Real)
 	s := &Server{o: o, open: semaphore.NewWeighted(math.MaxInt64)}
 	s.closing, s.close = context.WithCancel(context.Background())
 	s.cutting, s.cut = context.WithCancel(context.Background())

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/callframe"
 	"github.com/locuskv/locus/internal/protocol/calltrace"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/unsent"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
@@ -51,8 +52,9 @@ func inRig(t *testing.T, test func(*testing.T, *http.ServeMux, *rig)) {
 			fmt.Fprint(w, r.Method, " ", r.URL, " ", r.Header.Values("Authorization"), " ", string(body))
 		})
 		g := &rig{t: t, ended: make(chan struct{}), bodies: map[uint32][]byte{}}
-		unsent := share.NewPool(share.Limit{Name: "unsent", Max: share.Each(maxUnsent)})
-		g.Server = NewServer(Options{Handler: mux, Store: 3, Heartbeat: heartbeat, Unsent: unsent})
+		waiting := share.NewPool(share.Limit{Name: "unsent", Max: share.Each(maxUnsent)})
+		writing := unsent.New("writing", 64<<20, time.Hour)
+		g.Server = NewServer(Options{Handler: mux, Store: 3, Heartbeat: heartbeat, Unsent: waiting, Writing: writing})
 		server := &http.Server{ErrorLog: log.New(&g.log, "", 0), ReadHeaderTimeout: time.Minute}
 		server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer close(g.ended)
@@ -228,6 +230,22 @@ func TestAClientThatDoesNotReadHoldsUpItsHandlers(t *testing.T) {
 			g.reply()
 		}
 		require.EqualValues(t, count, written.Load())
+	})
+}
+
+func TestU36ASocketThatIsNotReadMakesRoom(t *testing.T) {
+	inRig(t, func(t *testing.T, mux *http.ServeMux, g *rig) {
+		mux.HandleFunc("/long", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 20<<20)) })
+		g.send(request(1, "GET /long"))
+		time.Sleep(time.Second)
+		held := g.o.Writing.Usage()[0]
+		require.EqualValues(t, 2*callframe.MaxMessage, held.Used)
+
+		other := g.o.Writing.Open(nil)
+		other.Add(held.Max)
+		other.Close()
+		time.Sleep(time.Second)
+		require.Zero(t, g.o.Unsent.Total(), "the socket has ended, and its handler too")
 	})
 }
 

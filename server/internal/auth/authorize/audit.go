@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -163,7 +162,7 @@ func describeOperation(op *authpb.Operation) string {
 }
 
 // next executes an allowed request. It counts the request for its audited keyspaces, and logs it if it changes a table.
-func (b *stream) next(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+func (b *stream) next(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 	in, t := withKey(make([]ids.KeyspaceID, 0, 8), message.RoutingKey(req)), message.Transaction(req)
 	if t != nil { // only a transaction can have several keyspaces
 		in = withKeys(withKeys(in, t.Reads), t.Conditions)
@@ -184,7 +183,7 @@ func (b *stream) next(ctx context.Context, req *locuspb.Request, arrived time.Du
 		go b.changeTable(ctx, req, done) // bounded by the stream's limit of requests
 		return
 	}
-	b.executor(ctx, req, arrived, done)
+	b.executor(ctx, req, done)
 }
 
 func withKeys[T interface{ GetKey() []byte }](in []ids.KeyspaceID, list []T) []ids.KeyspaceID {
@@ -239,7 +238,7 @@ func (c *Checker) tableChanges(req *locuspb.Request) (changes []string) {
 // changeTable executes a transaction as an administrative action.
 func (b *stream) changeTable(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 	finish := b.audit(b.caller, "ChangeTable", req)
-	b.executor(ctx, req, 0, func(resp *locuspb.Response) {
+	b.executor(ctx, req, func(resp *locuspb.Response) {
 		go func() { // the store's goroutine must not wait for the log
 			finish(api.FromProto(resp.Error))
 			done(resp)

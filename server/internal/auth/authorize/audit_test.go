@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -22,12 +21,12 @@ import (
 func getter(log *audit.Log, m *clustermap.Map, execute func()) func() {
 	c := &Checker{Authority: new(auth.Authority), Map: m, Functions: new(functions.Manager)}
 	c.Authority.Audit, c.Functions.Audit = log, audit.Access{Log: log, Map: m}
-	b := &stream{Checker: c, executor: func(_ context.Context, _ *locuspb.Request, _ time.Duration, done func(*locuspb.Response)) {
+	b := &stream{Checker: c, executor: func(_ context.Context, _ *locuspb.Request, done func(*locuspb.Response)) {
 		execute()
 		done(nil)
 	}}
 	get := &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: keys.Layout{ID: 1}.Encode([]byte("k"))}}}
-	return func() { b.next(context.Background(), get, 0, func(*locuspb.Response) {}) }
+	return func() { b.next(context.Background(), get, func(*locuspb.Response) {}) }
 }
 
 // An administrator's request is allowed before a node that has just started knows the keyspace.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -19,8 +18,8 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// Executor executes a request of a Batch stream, and calls done once. arrived is passed on unchanged, or as 0.
-type Executor func(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
+// Executor executes a request of a Batch stream, and calls done once.
+type Executor func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
 
 // Requests returns an executor that checks the requests of the Batch stream with the context ctx, and passes them on
 // to next. Requests of nodes are not checked.
@@ -40,7 +39,7 @@ type stream struct {
 }
 
 // execute does not block.
-func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+func (b *stream) execute(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 	u, err := b.caller.AdmitOnStream(counts(req))
 	if err == nil && callOf(req) != nil {
 		ctx, err = b.caller.AdmitFunction(ctx)
@@ -58,7 +57,7 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 	}
 	b.caller.BindSessions(req)
 	if u.Admin() {
-		b.next(ctx, req, arrived, done)
+		b.next(ctx, req, done)
 		return
 	}
 	if call := callOf(req); call != nil {
@@ -71,7 +70,7 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 		go b.fetchAndExecute(ctx, u, req, done) // bounded by the stream's limit of requests
 		return
 	}
-	b.proceed(ctx, &s, req, arrived, done)
+	b.proceed(ctx, &s, req, done)
 }
 
 // hidingBoundaries wraps the callback of a user's request (rule U35).
@@ -87,13 +86,19 @@ func (b *stream) fetchAndExecute(ctx context.Context, u *policy.User, req *locus
 	if s, err := b.decide(ctx, u, func(s *scope) { s.request(req) }); err != nil {
 		b.refuse(req, err, done)
 	} else {
-		b.proceed(ctx, s, req, 0, done)
+		b.proceed(ctx, s, req, done)
 	}
 }
 
-// counts reports whether a request counts against a user's limit. The others only maintain or end what it has begun.
+// counts reports whether a request counts against a user's limit. The others only maintain, validate or end what it has
+// begun. A reader that waited for its limit during a validation would keep writers waiting too (rule C25).
 func counts(req *locuspb.Request) bool {
-	switch req.Op.(type) {
+	switch op := req.Op.(type) {
+	case *locuspb.Request_Get:
+		return !op.Get.GetNoValue()
+	case *locuspb.Request_Scan:
+		onlyOneKey := op.Scan.GetKeysOnly() && op.Scan.GetMaxBytes() == 1
+		return !onlyOneKey
 	case *locuspb.Request_ClockAt, *locuspb.Request_ReleaseSessions, *locuspb.Request_Reservation:
 		return false
 	}
@@ -105,7 +110,7 @@ func callOf(req *locuspb.Request) *locuspb.CallRequest {
 }
 
 // proceed executes a request that has been checked. It passes on copies of the scope, so that this stays on the stack.
-func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, done func(*locuspb.Response)) {
 	if k := req.Idempotency; k != nil && !s.mayStoreOutcome(req) {
 		k.OnlyWrites = true
 	}
@@ -122,7 +127,7 @@ func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, ar
 			done(&locuspb.Response{Id: req.Id, Result: &locuspb.Response_ClockAt{ClockAt: now}})
 			return
 		}
-		b.next(ctx, req, arrived, func(resp *locuspb.Response) {
+		b.next(ctx, req, func(resp *locuspb.Response) {
 			if resp.Error != nil { // it may name the key of a lock
 				resp = &locuspb.Response{Id: resp.Id, Error: redact.Error(resp.Error, "")}
 			}
@@ -131,7 +136,7 @@ func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, ar
 	case s.restricted && callOf(req) != nil: // a message has no response
 		b.restricted(ctx, req, udf.KindReadWrite, done)
 	default:
-		b.next(ctx, req, arrived, done)
+		b.next(ctx, req, done)
 	}
 }
 
@@ -146,7 +151,7 @@ func (s *scope) mayStoreOutcome(req *locuspb.Request) bool {
 func (b *stream) restricted(ctx context.Context, req *locuspb.Request, as udf.Kind, done func(*locuspb.Response)) {
 	call := callOf(req)
 	call.Restricted = true
-	b.next(ctx, req, 0, func(resp *locuspb.Response) { done(b.redactCall(resp, call, as)) })
+	b.next(ctx, req, func(resp *locuspb.Response) { done(b.redactCall(resp, call, as)) })
 }
 
 // procedure executes the call of a procedure, or one without a key. Either may be for a view. Errors and dry runs can
@@ -169,7 +174,7 @@ func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, d
 		}
 		call.Version = f.Version
 		if isView || len(call.Key) == 0 || functions.AsCaller(f.Runnable) { // the runner of views redacts by itself
-			b.next(ctx, req, 0, func(resp *locuspb.Response) {
+			b.next(ctx, req, func(resp *locuspb.Response) {
 				if api.Code(resp.Error.GetCode()) == api.CodePermission {
 					b.caller.Refused(operationOf(req), api.FromProto(resp.Error))
 				}
@@ -184,7 +189,7 @@ func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, d
 		}
 		switch {
 		case s.err == nil:
-			b.next(ctx, req, 0, done)
+			b.next(ctx, req, done)
 		case call.DryRun:
 			b.refuse(req, s.err, done)
 		default:
@@ -217,19 +222,19 @@ func (b *stream) task(ctx context.Context, s scope, req *locuspb.Request, done f
 		}
 	}
 	if !changesTask(t) {
-		b.next(ctx, req, 0, filtered(t, done))
+		b.next(ctx, req, filtered(t, done))
 		return
 	}
 	get := &locuspb.Request{
 		Id: req.Id, RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Token: req.Token, TimeoutMs: req.TimeoutMs,
 		Op: &locuspb.Request_Task{Task: &locuspb.TaskRequest{Action: locuspb.TaskRequest_GET, Key: t.Key, Id: t.Id}},
 	}
-	b.next(ctx, get, 0, filtered(get.GetTask(), func(resp *locuspb.Response) {
+	b.next(ctx, get, filtered(get.GetTask(), func(resp *locuspb.Response) {
 		if resp.Error != nil {
 			done(resp)
 			return
 		}
-		go b.next(ctx, req, 0, done) // not on the store's goroutine
+		go b.next(ctx, req, done) // not on the store's goroutine
 	}))
 }
 
@@ -249,13 +254,32 @@ func operationOf(req *locuspb.Request) string {
 	return "unknown"
 }
 
+// limitReservation keeps a user who may only read from holding up writers for long. Such a user gets only the brief,
+// shared reservations without which a validated read might never end (rule C25). A reservation is advice, so dropping it
+// is no error.
+func (s *scope) limitReservation(get *locuspb.GetRequest) {
+	allows := func(p api.Permission) bool {
+		if len(get.Reserve.End) == 0 {
+			return s.allowsKey(p, get.Key)
+		}
+		return s.allowsSpan(p, keys.Span{Start: get.Key, End: get.Reserve.End})
+	}
+	switch {
+	case allows(api.PermissionWrite):
+	case get.NoValue && allows(api.PermissionRead):
+		get.Reserve.Shared, get.Reserve.Brief = true, true
+	default:
+		get.Reserve = nil
+	}
+}
+
 // request checks an operation of the Batch stream.
 func (s *scope) request(req *locuspb.Request) {
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get:
 		s.key(api.PermissionRead, op.Get.GetKey(), "")
-		if op.Get.GetReserve() != nil && !s.allowsKey(api.PermissionWrite, op.Get.Key) {
-			op.Get.Reserve = nil // it is only advice, and would let a reader hold up the writers
+		if op.Get.GetReserve() != nil {
+			s.limitReservation(op.Get)
 		}
 	case *locuspb.Request_Scan:
 		s.span(api.PermissionRead, api.SpanFromProto(op.Scan.GetSpan()), "")

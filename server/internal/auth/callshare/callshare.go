@@ -15,8 +15,6 @@ import (
 
 // What one user can have on a node.
 const (
-	// userStreams bounds the Batch streams. A client has one to each node that it uses, with buffers of its own.
-	userStreams = 16 << 10
 	// userRuns bounds the queries and range functions. The others' wait for a worker grows with their number.
 	userRuns = 256
 	// userChanges bounds the changes of keyspaces and holds, which wait in the placement driver's queue of 1,024.
@@ -30,8 +28,9 @@ type Shares struct {
 	streams, runs, changes *share.Pool
 }
 
-// New returns empty pools. claimant tells who has made the call with a context.
-func New(claimant func(context.Context) share.Claimant) *Shares {
+// New returns empty pools. claimant tells who has made the call with a context. userStreams bounds the Batch streams of
+// one user. A client has one to each node that it uses, with buffers and a side connection of its own.
+func New(claimant func(context.Context) share.Claimant, userStreams int64) *Shares {
 	const cure = `"locus activity" lists them`
 	return &Shares{
 		claimant: claimant,

@@ -15,7 +15,7 @@ import (
 func TestU24CallsUnderWay(t *testing.T) {
 	for method, limit := range map[string]int{locuspb.Locus_Run_FullMethodName: userRuns, locuspb.Locus_Hold_FullMethodName: userChanges} {
 		var caller share.Claimant
-		s := New(func(context.Context) share.Claimant { return caller })
+		s := New(func(context.Context) share.Claimant { return caller }, 1)
 		call := func(by share.Claimant, method string, f func() error) error {
 			caller = by
 			return api.FromStatus(s.within(t.Context(), method, f))

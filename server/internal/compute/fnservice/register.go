@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/placement"
@@ -87,6 +88,9 @@ func (s *Service) AddVersions(ctx context.Context, req *locuspb.AddVersionsReque
 				return nil, err
 			}
 			for _, v := range req.Versions {
+				if v.Info == nil || len(v.Info.Name) > keys.MaxKeyLen {
+					return nil, &api.InvalidArgumentError{Reason: "a new version has no valid name"}
+				}
 				v.Info.Prunable = s.Gate.Version() >= version.Sharing
 			}
 			stored, err := s.Catalog.Add(ctx, term, req)

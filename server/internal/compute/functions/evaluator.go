@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/redis"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/redact"
 	"github.com/locuskv/locus/server/internal/ranges/load"
@@ -82,6 +83,9 @@ func (e *evaluator) evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 	post, err := e.postOf(call)
 	if err != nil {
 		return nil, err
+	}
+	if s, ok := tx.(raftstore.Separator); ok && call.Function == redis.Function && redis.IsPipelined(call.Argument) {
+		s.SeparateWrites()
 	}
 	began := time.Now()
 	c := &host.Call{

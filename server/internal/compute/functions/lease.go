@@ -15,17 +15,21 @@ import (
 // the change runs the old version, not even on a node that was cut off: without a lease, a node serves calls that
 // name no version only after it has asked the driver.
 //
+// A hypervisor may pause the node's machine with its clock. The first Raft message after the pause reveals that, and
+// ends the lease (Void). A call that arrives before that message can still run the old version, on current data.
+//
 // The driver confirms its term, and with that extends leases, only for nodes that use their leases
 // (heartbeat.DriverHost.unconfirmed). Otherwise the system range of an idle cluster would never quiesce.
 type Lease struct {
 	Clock   func() time.Duration // monotonic, also while the machine sleeps; nil: the lease never ends, for tests
 	refresh func()               // requests a heartbeat soon
 	used    atomic.Bool          // since the last heartbeat
-	until   atomic.Int64         // by clock, a time.Duration; 0: no answer yet. Written by Renew only
+	until   atomic.Int64         // by clock, a time.Duration; 0: none. Written under mu
 
 	mu struct {
 		sync.Mutex
 		renewed chan struct{} // closed with the next answer; nil: no call waits
+		voided  time.Duration // when Void was last called
 	}
 }
 
@@ -33,8 +37,10 @@ type Lease struct {
 const forever = time.Duration(1<<63 - 1)
 
 // Renew extends the lease after an answer to a heartbeat that was sent at began. A driver of an earlier release sends
-// no duration; the lease then has no limit. It is called by one goroutine at a time.
+// no duration; the lease then has no limit.
 func (l *Lease) Renew(began, duration time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	until := forever
 	if duration > 0 {
 		until = began + duration
@@ -44,13 +50,21 @@ func (l *Lease) Renew(began, duration time.Duration) {
 	if last := time.Duration(l.until.Load()); duration <= 0 || last != forever {
 		until = max(last, until)
 	}
-	l.until.Store(int64(until))
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	if began >= l.mu.voided {
+		l.until.Store(int64(until))
+	}
 	if l.mu.renewed != nil {
 		close(l.mu.renewed)
 		l.mu.renewed = nil
 	}
+}
+
+// Void ends the lease, because its clock may have stood still. Only a later heartbeat renews it.
+func (l *Lease) Void() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.voided = l.Clock()
+	l.until.Store(0)
 }
 
 // Wanted reports whether the next heartbeat asks for an extension: the lease was used since the last one, or a call

@@ -35,7 +35,10 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 	}
 	defer p.Streams.Give(by.Owner, 1)
 	def := req.Pipeline
-	if def.GetInto() != 0 {
+	if def == nil {
+		return &api.InvalidArgumentError{Reason: "the request has no query"}
+	}
+	if def.Into != 0 {
 		return &api.InvalidArgumentError{Reason: "a query that writes into a keyspace must run as a job"}
 	}
 	mapVersion, err := p.check(ctx, def)

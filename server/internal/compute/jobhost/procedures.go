@@ -25,7 +25,7 @@ func (r *jobRun) runProcedure(id ids.RangeID, call *locuspb.CallRequest, calls [
 	ended := make(chan error, 1)
 	r.w.Procedures.StartWork(r.ctx, &procedure.Work{
 		Range: id, Bounds: i.Descriptor.Epoch.Bounds, Function: r.function, Codec: call.Codec, Caller: r.job.Owner,
-		Origin: originOf(r.job), Calls: calls, Rider: rider, ShowsRecords: true,
+		Origin: originOf(r.job), Calls: calls, Rider: rider, Limit: &r.batchLimit, ShowsRecords: true,
 	}, func(err error) { ended <- err })
 	err := <-ended
 	r.stepFailed(err, r.deadline())

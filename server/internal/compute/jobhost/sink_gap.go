@@ -63,11 +63,12 @@ func inheritGap(j, ended *locuspb.Job) {
 }
 
 // firstPosition returns the position of a sink that has saved none. After inheritGap it is one that can't be read, so
-// that processes of all releases begin as the user has chosen. It keeps the types of the ended sink's position, if any.
+// that processes of all releases begin as the user has chosen. It keeps the origin of the ended sink's position, if any.
 func firstPosition(j *locuspb.Job, ended []byte) []byte {
 	if !hasLostChanges(j) {
 		return nil
 	}
 	_, origin, _ := frontier.DecodeIn(ended)
-	return frontier.Frontier{{Span: api.SpanFromProto(j.Work.Span), Done: 1}}.EncodeIn(frontier.Origin{Types: origin.Types})
+	origin.Cluster = ""
+	return frontier.Frontier{{Span: api.SpanFromProto(j.Work.Span), Done: 1}}.EncodeIn(origin)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/jobs"
 )
 
@@ -371,6 +372,8 @@ type jobRun struct {
 	ended   chan struct{}
 	limiter *rate.Limiter
 	skips   skipBudget
+	// batchLimit is used only by procedures.
+	batchLimit procedure.BatchLimit
 	// frontiers is used only by triggers.
 	frontiers frontiers
 	// prepare sets these. function is the zero value if the job has none.

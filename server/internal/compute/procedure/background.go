@@ -40,6 +40,8 @@ type Work struct {
 	Origin   *locuspb.Origin
 	Calls    []raftstore.ProcedureCall
 	Rider    RiderFunc
+	// Limit is shared by the Works of a job. It may be nil if there is only one call.
+	Limit *BatchLimit
 	// ShowsRecords says that the calls reveal their home's record, which a procedure with AsCaller must be allowed to read.
 	ShowsRecords bool
 }
@@ -74,6 +76,9 @@ func (r *Runner) StartTask(t raftstore.ProcedureTask, done func(error)) {
 // *api.RetryError, the commit may still succeed. The end of ctx interrupts the calls, but not their commit.
 func (r *Runner) StartWork(ctx context.Context, w *Work, done func(error)) {
 	b := &batch{Work: w, most: len(w.Calls)}
+	if b.most > 1 {
+		b.most = w.Limit.next(b.most)
+	}
 	b.call = b.callOf(r, w.Calls[0])
 	// A backlog must not take the memory of the same user's other calls.
 	b.memory = r.Account(share.Claimant{Owner: w.Caller + " in the background"})
@@ -89,6 +94,8 @@ type batch struct {
 	most    int     // bounds the calls of the next run
 	made    []*call // by the last run
 	changed int     // calls of the last run that have written or sent something
+	// rewritten: the last call of the last run has written a key of an earlier one.
+	rewritten bool
 	// committed is set once the last run has. refusal is an error of its commit that is no outcome of the procedure.
 	committed bool
 	refusal   error
@@ -153,7 +160,8 @@ func (b *batch) transact(ctx context.Context, header int) error {
 }
 
 // run makes calls one after another. Each run makes at most half as many as the one before, which isolates a call that
-// fails, conflicts or exceeds a limit. pending has what the run has written and sent so far.
+// fails, conflicts or exceeds a limit. After errRewritten, it stops before the call that caused that. pending has what
+// the run has written and sent so far.
 //
 // NB: a later call may wait for an instance of its guest while the transaction has reservations. If all instances wait for
 // these, that lasts until the reservations expire.
@@ -162,17 +170,22 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 	app, _, inApp := appfmt.Split(b.function.Name())
 	readsAhead := inApp && b.Calls[0].Target.Start != nil && len(b.made) == 0
 	ahead := readAhead{}
-	portable := tx.Portable()
+	writers := &writers{first: map[writtenKey]int{}}
+	portable := new(fulltx.Wrap(tx.Portable(), writers))
 	if readsAhead {
 		portable = new(fulltx.Wrap(portable, ahead))
 	}
 
-	if len(b.made) > 0 {
+	if b.rewritten {
+		b.most = len(b.made) - 1
+		b.Limit.set(b.most)
+	} else if len(b.made) > 0 {
 		b.most = max(1, len(b.made)/2)
 	}
 	b.discard()
 	b.memory.Release()
 	b.changed, b.refusal = 0, nil
+	b.rewritten = false
 	began := time.Now()
 	for i, next := range b.Calls[:b.most] {
 		// Messages are sent from the anchor, which is the last home. A job has to look at a record again that has changed.
@@ -200,8 +213,13 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 				return err
 			}
 		}
+		writers.call = i
 		if err := c.runOn(ctx, b.memory.Meter(portable), b.r.Refetch); err != nil {
 			return err
+		}
+		if writers.rewritten {
+			b.rewritten = true
+			return errRewritten
 		}
 		if c.last.Used.RecordsWritten > 0 || len(pending.Messages) > 0 {
 			b.changed++

@@ -281,7 +281,7 @@ func (c *call) route() (*locuspb.Request, ids.StoreID) {
 	}
 	return &locuspb.Request{
 		RangeId: uint64(p.Route.Descriptor.ID), BoundsEpoch: p.Route.Descriptor.Epoch.Bounds,
-		Token: c.req.Token, TimeoutMs: c.req.TimeoutMs, Traceparent: c.req.Traceparent,
+		Token: c.req.Token, TimeoutMs: c.req.TimeoutMs, Traceparent: c.req.Traceparent, Witness: c.req.Witness,
 		Op: &locuspb.Request_Call{Call: c.q},
 	}, p.Route.Leaseholder
 }

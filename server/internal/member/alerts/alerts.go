@@ -139,5 +139,9 @@ func (b *Board) logOnce(u share.Usage, log *slog.Logger) {
 		b.logged = make(map[string]time.Time)
 	}
 	b.logged[u.Name] = time.Now()
+	if u.Name == share.Memory {
+		log.Warn("the node is over its memory budget", "used", u.Used, "budget", u.Max)
+		return
+	}
 	log.Warn("a shared limit is nearly reached", "limit", u.Name, "of", u.Object, "used", u.Used, "max", u.Max, "largest_owner", u.Top, "its_use", u.TopUsed)
 }

@@ -91,6 +91,11 @@ type Plan struct {
 	Expiries                      int64 // the keys that expire next
 	Outcomes                      int64 // the indexes of bundled outcomes; as much again for those of earlier leaseholders
 	Frontend                      int64 // requests of HTTP clients; as much again for Redis clients
+	Unsent                        int64 // unsent answers of Batch streams; readers leave half of it free
+	Outbound                      int64 // messages that wait in gRPC for their clients
+	Inbound                       int64 // requests of gRPC clients that no other part counts yet
+	Prefetch                      int64 // pages that streaming runs have fetched ahead
+	Connections                   int64 // how many one user can have, at 25 to 45 kB each
 	Partials                      int64 // partial results of one run of a range function
 	Procedures                    int64 // the arguments, reads and writes of running procedures; views get as much again
 }
@@ -101,7 +106,7 @@ func Divide(budget, memTable, compression int64) Plan {
 	if budget >= 32*memTable {
 		p.QueuedMemTables = 2
 	}
-	// The parts take 47 of 64 shares of what the engine leaves. The others are for the state of ranges, for
+	// The parts take 53 of 64 shares of what the engine leaves. The others are for the state of ranges, for
 	// connections, for the checksums of Bloom filters, and for garbage that is not collected yet. A part's minimum is
 	// what its largest request needs.
 	share := max(0, budget-p.Engine(memTable)) / 64
@@ -120,6 +125,11 @@ func Divide(budget, memTable, compression int64) Plan {
 	p.Waiting = part(1, 8, 64)
 	p.Outcomes = part(1, 8, 512) / 2
 	p.Frontend = part(2, 80, 256)
+	p.Unsent = part(2, 128, 1024)
+	p.Outbound = part(1, 160, 1024) // the two pages that gRPC has of each of a user's paused runs fit
+	p.Inbound = part(2, 128, 4096)
+	p.Prefetch = part(1, 64, 512)
+	p.Connections = budget / (256 << 10)
 	p.Expiries, p.Procedures = part(2, 8, 1024), part(1, 16, 512)
 	return p
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -31,7 +32,7 @@ func newNode(t *testing.T) *node {
 	require.NoError(t, err)
 	r := New(1, func(ids.KeyspaceID) (string, keys.Layout, bool) { return "ks", keys.Layout{}, true })
 	n := &node{stream: &stream{Conn: r.Open("grpc", "10.0.0.1:5", func(error) {}), by: caller}}
-	n.next = func(_ context.Context, _ *locuspb.Request, _ time.Duration, done func(*locuspb.Response)) {
+	n.next = func(_ context.Context, _ *locuspb.Request, done func(*locuspb.Response)) {
 		n.running = append(n.running, done)
 	}
 	n.Request(caller)
@@ -39,7 +40,7 @@ func newNode(t *testing.T) *node {
 }
 
 func (n *node) send(req *locuspb.Request) {
-	n.execute(context.Background(), req, 0, func(resp *locuspb.Response) { n.answers = append(n.answers, resp) })
+	n.execute(context.Background(), req, func(resp *locuspb.Response) { n.answers = append(n.answers, resp) })
 }
 
 func list(kind string, limit uint32, nodes ...*node) *locuspb.ListActivityResponse {
@@ -142,12 +143,30 @@ func TestEverythingIsForgotten(t *testing.T) {
 	require.Empty(t, list("", 0, n).Owners)
 }
 
+// The node never answers the parked requests of an ended stream, so their watches stayed until the connection ended.
+func TestTheWatchesOfAnEndedStreamAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t)
+		n.send(changes(2))
+		ctx, end := context.WithCancel(t.Context())
+		other := newStream(ctx, n.Conn, n.by, n.next)
+		other.execute(ctx, changes(3), nil)
+		end()
+		synctest.Wait()
+		other.execute(ctx, changes(4), nil)
+
+		n.r.sweep(time.Now())
+		require.Len(t, n.mu.watches, 1)
+		require.Contains(t, n.mu.watches, uint64(2))
+	})
+}
+
 func TestAGetAllocatesNothing(t *testing.T) {
 	n := newNode(t)
-	n.next = func(context.Context, *locuspb.Request, time.Duration, func(*locuspb.Response)) {}
+	n.next = func(context.Context, *locuspb.Request, func(*locuspb.Response)) {}
 	get := &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{}}}
 	n.mu.Lock() // and takes no lock
 	n.r.mu.Lock()
-	require.Zero(t, testing.AllocsPerRun(100, func() { n.execute(t.Context(), get, 0, nil) }))
+	require.Zero(t, testing.AllocsPerRun(100, func() { n.execute(t.Context(), get, nil) }))
 	require.EqualValues(t, 102, n.requests.Load())
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"math/rand/v2"
 	"time"
 
@@ -63,7 +64,7 @@ func Requests(ctx context.Context, next authorize.Executor) authorize.Executor {
 	if c == nil || caller == nil {
 		return next
 	}
-	return (&stream{c, caller, next}).execute
+	return newStream(ctx, c, caller, next).execute
 }
 
 // stream is the Batch stream of one caller.
@@ -71,19 +72,36 @@ type stream struct {
 	*Conn
 	by   *auth.Caller
 	next authorize.Executor
+	over bool // the stream has ended; Conn.mu guards it
 }
 
-func (s *stream) execute(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+func newStream(ctx context.Context, c *Conn, by *auth.Caller, next authorize.Executor) *stream {
+	s := &stream{Conn: c, by: by, next: next}
+	context.AfterFunc(ctx, s.forget)
+	return s
+}
+
+// forget removes the open requests of a stream that has ended. They may never be answered, and the connection may last.
+func (s *stream) forget() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.over = true
+	for _, w := range s.mu.watches {
+		maps.DeleteFunc(w.open, func(_ *locuspb.Request, o opened) bool { return o.on == s })
+	}
+}
+
+func (s *stream) execute(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 	s.requests.Add(1)
 	switch call := cmp.Or(message.Call(req), req.GetProcedure()); {
 	case call != nil:
 		s.call(ctx, req, call, done)
 	case req.GetChanges().GetWatch() == Unlisted && (s.by.IsNode() || !share.IsUser(s.by.Claimant().Owner)):
-		s.next(ctx, req, arrived, done)
+		s.next(ctx, req, done)
 	case req.GetChanges().GetWatch() != 0 || req.GetChanges().GetWaitMs() > 0:
 		s.changes(ctx, req, done)
 	default:
-		s.next(ctx, req, arrived, done)
+		s.next(ctx, req, done)
 	}
 }
 
@@ -115,7 +133,7 @@ func (s *stream) call(ctx context.Context, req *locuspb.Request, call *locuspb.C
 			return
 		}
 	}
-	s.next(ctx, req, 0, finish)
+	s.next(ctx, req, finish)
 }
 
 func failure(req *locuspb.Request, err error) *locuspb.Response {
@@ -125,9 +143,15 @@ func failure(req *locuspb.Request, err error) *locuspb.Response {
 // watch is the part of a watch that a connection carries. Conn.mu guards the fields besides item.
 type watch struct {
 	item
-	open  map[*locuspb.Request]func(*locuspb.Response) // whoever removes a request answers it
-	used  bool                                         // a request was answered since the last sweep
+	open  map[*locuspb.Request]opened // whoever removes a request answers it, unless its stream has ended
+	used  bool                        // a request was answered since the last sweep
 	ended error
+}
+
+// opened is a request for changes that has no answer yet.
+type opened struct {
+	on   *stream
+	done func(*locuspb.Response)
 }
 
 func (s *stream) changes(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
@@ -137,7 +161,7 @@ func (s *stream) changes(ctx context.Context, req *locuspb.Request, done func(*l
 		done(failure(req, err))
 		return
 	case w == nil:
-		s.next(ctx, req, 0, done)
+		s.next(ctx, req, done)
 		return
 	case isNew:
 		if err := s.r.refusalOf(&w.item); err != nil {
@@ -145,7 +169,7 @@ func (s *stream) changes(ctx context.Context, req *locuspb.Request, done func(*l
 			return
 		}
 	}
-	s.next(ctx, req, 0, func(resp *locuspb.Response) {
+	s.next(ctx, req, func(resp *locuspb.Response) {
 		s.mu.Lock()
 		_, open := w.open[req]
 		delete(w.open, req)
@@ -157,7 +181,7 @@ func (s *stream) changes(ctx context.Context, req *locuspb.Request, done func(*l
 	})
 }
 
-// join adds a request to its watch. It returns no watch if the connection has too many, or if the watch was ended.
+// join adds a request to its watch. It returns none if the connection has too many, or the watch or stream has ended.
 func (s *stream) join(req *locuspb.Request, done func(*locuspb.Response)) (w *watch, isNew bool, ended error) {
 	changes, key := req.GetChanges(), message.RoutingKey(req)
 	place, number := changes.Watch, changes.Watch
@@ -170,10 +194,10 @@ func (s *stream) join(req *locuspb.Request, done func(*locuspb.Response)) (w *wa
 	switch w = s.mu.watches[place]; {
 	case w != nil && w.ended != nil:
 		return nil, false, w.ended
-	case w == nil && len(s.mu.watches) >= maxWatches:
+	case s.over, w == nil && len(s.mu.watches) >= maxWatches:
 		return nil, false, nil
 	case w == nil:
-		w, isNew = &watch{open: map[*locuspb.Request]func(*locuspb.Response){}}, true
+		w, isNew = &watch{open: map[*locuspb.Request]opened{}}, true
 		w.item = item{
 			kind: api.ActivityWatch, owner: s.by.Claimant().Owner, number: number, began: time.Now(),
 			key: bytes.Clone(cut(key)), detail: []byte(cut(changes.Where)), // copies, because the request may be large
@@ -183,7 +207,7 @@ func (s *stream) join(req *locuspb.Request, done func(*locuspb.Response)) (w *wa
 		}
 		s.mu.watches[place] = w
 	}
-	w.open[req] = done
+	w.open[req] = opened{s, done}
 	return w, isNew, nil
 }
 
@@ -195,7 +219,7 @@ func (c *Conn) endWatch(w *watch, err error) {
 	w.ended = err
 	w.used = true
 	c.mu.Unlock()
-	for req, done := range open {
-		done(failure(req, err))
+	for req, o := range open {
+		o.done(failure(req, err))
 	}
 }

@@ -223,7 +223,7 @@ func (c *Collector) scanner(r *candidate) inventory.Scanner {
 				RangeId: uint64(r.Descriptor.ID), BoundsEpoch: r.Descriptor.Epoch.Bounds,
 				Consistency: &locuspb.Consistency{Level: locuspb.ConsistencyLevel_EVENTUAL},
 				Op:          &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{Span: api.SpanToProto(span), Limit: left, MaxBytes: 256 << 10, KeysOnly: s.KeysOnly}},
-			}, 0, func(resp *locuspb.Response) { done <- resp })
+			}, func(resp *locuspb.Response) { done <- resp })
 			resp := <-done
 			page := resp.GetScan()
 			for _, batch := range page.GetBatches() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/base/turn"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -24,8 +25,10 @@ import (
 type Peers struct {
 	Self  ids.StoreID
 	Clock *hlc.Clock
-	Pool  *rpc.Pool
-	Map   *clustermap.Map
+	// Machine has the clock that vouches for the leases of other nodes (rule D15); nil: machine.Real.
+	Machine machine.Machine
+	Pool    *rpc.Pool
+	Map     *clustermap.Map
 	// Watchdog ends the calls to a node that hangs (rule L32).
 	Watchdog *watchdog.Watchdog
 	// Local serves requests to this node; set before the node serves.

@@ -1,6 +1,7 @@
 package kvclient
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -11,9 +12,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/frames"
+	"github.com/locuskv/locus/internal/protocol/witness"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -99,7 +102,7 @@ func (s *stream) deliver(frame *locuspb.BatchResponse) error {
 
 func (s *stream) nextFrame() frames.Message {
 	if requests := s.take(); len(requests) > 0 {
-		return &locuspb.BatchRequest{Requests: requests}
+		return &locuspb.BatchRequest{Requests: requests, CallerClock: witness.Clock(cmp.Or(s.peers.Machine, machine.Real))}
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ type Splitter struct {
 // Store is the part of the store that the splitter needs.
 type Store interface {
 	Range(id ids.RangeID) (raftstore.RangeInfo, bool)
-	Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
+	Do(req *locuspb.Request, done func(*locuspb.Response))
 	MeasureRange(id ids.RangeID, boundsEpoch uint64, done func(raftstore.Measure, error))
 }
 
@@ -178,7 +178,7 @@ func (s *Splitter) boundary(i raftstore.RangeInfo, l keys.Layout, m raftstore.Me
 		req := &locuspb.Request{
 			RangeId: uint64(i.Descriptor.ID), BoundsEpoch: i.Descriptor.Epoch.Bounds, Op: &locuspb.Request_Scan{Scan: scan},
 		}
-		s.store.Do(req, 0, func(resp *locuspb.Response) {
+		s.store.Do(req, func(resp *locuspb.Response) {
 			switch records := packed.NewReader(slices.Concat(resp.GetScan().GetBatches()...)); {
 			case resp.Error != nil:
 				s.finishMeasure(i, m, nil, api.FromProto(resp.Error))

@@ -53,7 +53,7 @@ func (r *rows) MeasureRange(_ ids.RangeID, _ uint64, done func(raftstore.Measure
 	done(raftstore.Measure{Bytes: r.bytes, Records: uint64(len(r.keys)), Middle: r.middle}, r.err)
 }
 
-func (r *rows) Do(req *locuspb.Request, _ time.Duration, done func(*locuspb.Response)) {
+func (r *rows) Do(req *locuspb.Request, done func(*locuspb.Response)) {
 	if r.scanErr != nil {
 		done(kvclient.ErrorResponse(r.scanErr))
 		return

@@ -176,6 +176,8 @@ class AsyncExchange:
             raise Failure.of_response(node, response, await self.read_all(now() + limits.node))
         for warning in self.headers.get_list("Locus-Warning"):
             warnings.warn(warning, stacklevel=4)
+        if body_limit and "Locus-Heartbeat" in self.headers:  # The node sends something every second.
+            body_limit = min(body_limit, max(limits.node, 3))
         if body_limit:
             timeouts["read"] = body_limit  # The transport looks this up again when it begins to read the body.
 

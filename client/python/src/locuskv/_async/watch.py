@@ -18,6 +18,7 @@ class AsyncEvents:
     """Server-sent events. After the first one, the stream waits through outages and resumes until it is closed."""
 
     def __init__(self, transport: AsyncTransport, request: Request, silence: float) -> None:
+        request.headers["Locus-Heartbeat"] = "1s"
         self._request = request
         self._stream = AsyncStream(transport, request, silence)
         self._started = False

@@ -45,7 +45,7 @@ class Locus:
         timeout: The time for an operation, including all its attempts.
         attempt_timeout: The silence after which a request goes to another node. It doubles each time. Queries,
             runs and waits stay for as long as their node answers a health check within this time.
-        watch_idle_timeout: The silence after which a watch reconnects. Nodes send a heartbeat every 15 seconds.
+        watch_idle_timeout: The longest silence before a watch reconnects. Usually attempt_timeout ends it first.
         max_requests: The number of concurrent requests above which callers wait. Streams, locks, renewals and
             waiting claims do not count.
     """
@@ -59,7 +59,7 @@ class Locus:
         cert: config.File | None = None,
         key: config.File | None = None,
         timeout: Duration = 30,
-        attempt_timeout: Duration = 5,
+        attempt_timeout: Duration = 3,
         watch_idle_timeout: Duration = 40,
         max_requests: int = 100,
     ) -> None:

@@ -81,7 +81,7 @@ class Source:
         since: Time | None = None,
         position: str | None = None,
         previous: bool = False,
-        expiries: bool = False,
+        expiries: bool | None = None,
         resolved: Duration | None = None,
     ) -> Watch:
         """Watches the changes of a key, a prefix, a span, a table's partition, or everything.
@@ -93,7 +93,7 @@ class Source:
             since: Begin with the changes after this time.
             position: Continue where an earlier watch with the same arguments was.
             previous: Report the replaced or deleted value.
-            expiries: Report the removal of an expired record as a delete.
+            expiries: Report the removal of an expired record as a delete. The default is True, or that of `position`.
             resolved: The interval of events which say that all changes up to their timestamp have been reported.
         """
         query = wire.keys(key=key, prefix=prefix, start=start, end=end) | {"params": frozen(params)}
@@ -153,7 +153,7 @@ class Keyspace(Source, Reader):
         return Entry(wire.key(key), reply.body, reply.timestamp(), expiry_of(reply.headers.get("Locus-Expires")))
 
     def get_many(self, keys: Iterable[Key], *, at: Time | None = None) -> list[Entry | None]:
-        """Reads keys at one timestamp, and returns an entry or None for each."""
+        """Reads keys linearizably, and returns an entry or None for each."""
         wanted, records = wire.key_list(keys), []
         for i in range(0, len(wanted), _MAX_KEYS):
             body = wire.dumps(wire.present(keys_base64=wanted[i : i + _MAX_KEYS], at=at))

@@ -19,6 +19,7 @@ class Events:
     """Server-sent events. After the first one, the stream waits through outages and resumes until it is closed."""
 
     def __init__(self, transport: Transport, request: Request, silence: float) -> None:
+        request.headers["Locus-Heartbeat"] = "1s"
         self._request = request
         self._stream = Stream(transport, request, silence)
         self._started = False

@@ -170,9 +170,10 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 
 func listMigrations(ctx context.Context, db *client.DB, app string) (*listing, error) {
 	all, err := appclient.Migrations(ctx, db, app)
-	l := newListing("migration table state visited changed row error")
+	l := newListing("migration table state visited changed row error waits_for")
 	for _, m := range all {
-		l.add(m.Name, m.Table, m.State, m.Visited, m.Changed, escapedOnce(m.Row), escapedOnce(m.Error))
+		l.add(m.Name, m.Table, m.State, m.Visited, m.Changed,
+			escapedOnce(m.Row), escapedOnce(m.Error), escapedOnce(m.WaitsFor))
 	}
 	return l, err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/udf/wasm"
@@ -166,9 +167,15 @@ func deploy(
 	if !env.JSON() {
 		o.OnStep = func(step string) { fmt.Fprintln(env.Out, step) }
 	}
-	o.OnMigration = func(name string, rows int64) (func(int64), func()) {
+	o.OnMigration = func(name string, rows int64) (func(int64, string), func()) {
 		bar := env.Progress().Step(name, rows, progress.Things)
-		return bar.Set, func() {
+		report := func(visited int64, waitsFor string) {
+			if waitsFor != "" {
+				waitsFor = "waits: " + output.Printable([]byte(waitsFor))
+			}
+			bar.Report(visited, waitsFor)
+		}
+		return report, func() {
 			bar.Done()
 			if ctx.Err() != nil { // the error of an interrupted command is not printed
 				env.Progress().Note(`the new code is active, and the migration continues; run "locus deploy" again to finish`)

@@ -62,6 +62,7 @@ func (f *changeFlags) check() error {
 func TriggerCommand(env *cli.Env) *cobra.Command {
 	var on changeFlags
 	var t client.Trigger
+	var expiries expiriesFlag
 	c := &cobra.Command{
 		Use: "create NAME FUNCTION[@VERSION]", Short: "Call a function for each change of a keyspace or a part of it",
 		Long: "Call a read-write function for each change of --keyspace, or a part of it, from now on: exactly once, and in order for each\n" +
@@ -73,7 +74,7 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		Args:    cli.ExactArgs(2),
 	}
 	on.register(c)
-	c.Flags().BoolVar(&t.Expiries, "expiries", false, "also call the function when an expired record is removed")
+	expiries.register(c, "call the function when an expired record is removed; without this flag, an existing trigger keeps its setting")
 	c.Flags().BoolVar(&t.Previous, "previous", false, "pass the previous value with each change")
 	c.Flags().BoolVar(&t.Recursive, "recursive", false, "call the function for its own writes, too")
 	c.Flags().BoolVar(&t.Optimistic, "optimistic", false, "run the function concurrently with the range's other commands; for long-running functions")
@@ -83,6 +84,7 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
 			t.On = span(db.Keyspace(env.Keyspace))
 			t.Run = name
+			t.Expiries, t.NoExpiries = expiries.given()
 			t.Version = version
 			t.Where = on.Where(on.where.expression)
 			t.Existing = on.existing

@@ -296,29 +296,14 @@ func awaitJob(ctx context.Context, env *cli.Env, job *client.Job) error {
 	defer watcher.Wait()
 	defer stop()
 	watcher.Go(func() {
-		due := time.Now().Add(noteAfter)
-		for visited := status.Visited; retry.Sleep(watched, time.Second) == nil; {
-			now, err := job.Status(watched)
-			if err != nil {
-				continue
-			}
-			step.Set(int64(now.Visited))
-			if now.Visited != visited {
-				visited, due = now.Visited, time.Now().Add(noteAfter)
-			} else if why := holdUp(now); why != "" && time.Now().After(due) {
-				env.Progress().Note("job " + job.ID() + " " + why)
-				due = time.Now().Add(noteEvery)
+		for retry.Sleep(watched, time.Second) == nil {
+			if now, err := job.Status(watched); err == nil {
+				step.Report(int64(now.Visited), holdUp(now))
 			}
 		}
 	})
 	return job.Wait(ctx)
 }
-
-// A command says why its job makes no progress after noteAfter, and repeats it at intervals of noteEvery.
-const (
-	noteAfter = 5 * time.Second
-	noteEvery = 30 * time.Second
-)
 
 // holdUp says what keeps a job from going on; "": nothing does.
 func holdUp(j client.JobStatus) string {

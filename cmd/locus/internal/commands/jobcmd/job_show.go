@@ -96,7 +96,7 @@ func toJobJSON(j client.JobStatus, form output.Keys) JobJSON {
 
 // timeLeft estimates the rest of a job's time from its speed so far; 0: it is not known.
 func timeLeft(j client.JobStatus, now time.Time) time.Duration {
-	if j.State != client.JobRunning || j.Visited == 0 || j.Total <= j.Visited {
+	if j.State != client.JobRunning || len(j.WaitsFor) > 0 || j.Visited == 0 || j.Total <= j.Visited {
 		return 0
 	}
 	perKey := now.Sub(j.Created).Seconds() / float64(j.Visited)

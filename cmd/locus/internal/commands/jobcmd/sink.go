@@ -75,7 +75,7 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 		o.Existing = feed.existing
 		o.Previous = feed.previous
 		o.Resolved = feed.resolved
-		o.Expiries = feed.expiries
+		o.Expiries, o.NoExpiries = feed.expiries.given()
 		o.Note = func(text string) {
 			fmt.Fprintf(env.Err, "%s sink %s %s\n", time.Now().Format(time.RFC3339), o.Name, text)
 		}

@@ -20,12 +20,29 @@ import (
 	"github.com/locuskv/locus/sink"
 )
 
+// expiriesFlag is --expiries. Unless it is given, a saved position or an existing trigger keeps its own setting.
+type expiriesFlag struct {
+	command *cobra.Command
+	on      bool
+}
+
+func (f *expiriesFlag) register(c *cobra.Command, usage string) {
+	f.command = c
+	c.Flags().BoolVar(&f.on, "expiries", true, usage)
+}
+
+// given reports which value the command line has set, if any.
+func (f *expiriesFlag) given() (on, off bool) {
+	set := f.command.Flags().Changed("expiries")
+	return set && f.on, set && !f.on
+}
+
 // feedFlags are the flags that "locus watch" and sinks share.
 type feedFlags struct {
 	part               cli.SpanFlags
 	where              whereFlag
 	existing, previous bool
-	expiries           bool
+	expiries           expiriesFlag
 	resolved           time.Duration
 }
 
@@ -35,7 +52,7 @@ func (f *feedFlags) register(c *cobra.Command) {
 	c.PreRunE = f.where.registerParams(c)
 	c.Flags().BoolVar(&f.existing, "existing", false, "at the first start, begin with a put for each existing record")
 	c.Flags().BoolVar(&f.previous, "previous", false, "include the previous value with each change")
-	c.Flags().BoolVar(&f.expiries, "expiries", false, "also report expired records, as deletes that have the field \"expires\"")
+	f.expiries.register(c, "report expired records, as deletes that have the field \"expires\"; without this flag, a saved position keeps its setting")
 	c.Flags().DurationVar(&f.resolved, "resolved", 0, "interval between resolved lines, which confirm that all changes up to their timestamp were delivered")
 }
 
@@ -152,8 +169,10 @@ func (f *watchFlags) options(env *cli.Env) (o follower.Options, err error) {
 	if f.previous {
 		o.Watch = append(o.Watch, client.Previous())
 	}
-	if f.expiries {
+	if on, off := f.expiries.given(); on {
 		o.Watch = append(o.Watch, client.Expiries())
+	} else if off {
+		o.Watch = append(o.Watch, client.NoExpiries())
 	}
 	if f.from != "" {
 		from, err := parseFrom(f.from, time.Now())

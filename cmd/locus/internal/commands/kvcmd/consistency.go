@@ -19,8 +19,9 @@ type consistencyFlag struct {
 }
 
 func (f *consistencyFlag) register(c *cobra.Command) {
-	c.Flags().StringVar(&f.text, "consistency", cli.LevelLinearizable,
-		"read consistency: linearizable (latest data), snapshot[=TIMESTAMP] (one timestamp), stale=DURATION (bounded staleness, any replica) or eventual (any replica)")
+	c.Flags().StringVar(&f.text, "consistency", "",
+		"linearizable, snapshot[=TIMESTAMP], stale=DURATION or eventual; by default linearizable, "+
+			"but snapshot for a scan of more than 1 MiB in several ranges")
 	f.at.Register(c, "read the data as of this time")
 }
 
@@ -34,12 +35,14 @@ func (f *consistencyFlag) parse() (readOptions, error) {
 	}
 	level, value, has := strings.Cut(f.text, "=")
 	switch {
-	case f.at.Given() && (has || level != cli.LevelLinearizable && level != cli.LevelSnapshot):
+	case f.at.Given() && (has || level != "" && level != cli.LevelSnapshot):
 		return nil, fmt.Errorf("--at and --consistency %s cannot be used together", f.text)
 	case f.at.Given():
 		return asOf(&f.at), nil
-	case level == cli.LevelLinearizable && !has:
+	case f.text == "":
 		return always(), nil
+	case level == cli.LevelLinearizable && !has:
+		return always(client.Linearizable()), nil
 	case level == cli.LevelEventual && !has:
 		return always(client.Eventual()), nil
 	case level == cli.LevelSnapshot && !has:

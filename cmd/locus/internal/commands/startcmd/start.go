@@ -34,11 +34,11 @@ import (
 // StartCommand returns "locus start".
 func StartCommand(env *cli.Env) *cobra.Command {
 	var (
-		o             server.Options
-		level, format string
-		collector     string
-		bench         bool
-		clockOffset   time.Duration
+		o              server.Options
+		level, format  string
+		collector      string
+		bench, virtual bool
+		clockOffset    time.Duration
 	)
 	c := &cobra.Command{
 		Use: "start", Short: "Run a node",
@@ -80,7 +80,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&o.AuditLog, "audit-log", "", "append administrative actions and refusals to this `FILE`, as JSON lines (default: none)")
 	f.BoolVar(&o.NewCluster, "new-cluster", false, "create a new cluster immediately, without listening for an old cluster that this node may belong to; only for manual starts")
 	f.StringVar(&o.GossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in base64 (LOCUS_GOSSIP_KEY)")
-	f.StringVar(&o.Reads, "reads", "lease", "how reads are confirmed: lease, or index, which asks a quorum each time; choose index if virtual machines are paused or migrated while they run")
+	f.StringVar(&o.Reads, "reads", "lease", "how reads are confirmed: lease, which spares the quorum if the clocks of caller and node agree, or index, which asks a quorum each time")
 	f.Uint64Var(&o.MaxRangeBytes, "range-max-bytes", 0, "bytes of keys and values above which a range is split, at least 32768; the same on all nodes (default: 96 MiB until a keyspace has two ranges per node, then 768 MiB)")
 	f.Uint64Var(&o.MaxRangeRequests, "range-max-requests", server.DefaultMaxRangeRequests, "requests per second above which a range on a busy node is split, at least 10; the same on all nodes")
 	f.DurationVar(&o.MergeAfter, "merge-after", server.DefaultMergeAfter, "time without writes after which small ranges merge; they always wait for at least 10 minutes")
@@ -88,6 +88,8 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	_ = f.MarkHidden("retention") // for tests that can't wait ten minutes for a merge
 	f.DurationVar(&clockOffset, "clock-offset", 0, "add this to the wall clock")
 	_ = f.MarkHidden("clock-offset") // for "locus check", whose nodes share a machine
+	f.BoolVar(&virtual, "virtual-machine", false, "act as a machine of its own, whose clocks stop when the process is stopped")
+	_ = f.MarkHidden("virtual-machine") // for "locus check" too
 	f.BoolVar(&o.SmallFiles, "small-files", false, "preallocate little disk space, for tests and trials; the node may not recover from a full disk")
 	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "free disk space in bytes below which ranges with a replica here reject puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
 	f.Var((*cli.SizeFlag)(&o.Memory), "memory", "memory budget that sizes all caches and queues, such as 4GiB; the page cache comes on top (default: half of the container's limit, or a quarter of the machine; at least 768MiB)")
@@ -137,7 +139,9 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		if format == string(nodelog.JSON) {
 			env.Output = "json" // containers put what is on both streams into one log
 		}
-		if clockOffset != 0 {
+		if virtual {
+			ctx = machine.With(ctx, machine.Virtual(ctx, o.Data, clockOffset))
+		} else if clockOffset != 0 {
 			ctx = machine.With(ctx, machine.Skewed(clockOffset))
 		}
 		return runNode(ctx, env, o)

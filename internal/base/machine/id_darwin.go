@@ -1,0 +1,8 @@
+package machine
+
+import "golang.org/x/sys/unix"
+
+func bootID() (string, bool) {
+	id, err := unix.Sysctl("kern.bootsessionuuid")
+	return id, err == nil
+}
