@@ -112,7 +112,12 @@ func (r *loadRig) route() api.Route {
 	return route
 }
 
-func numberOfKey(key []byte) int { return int(key[4]-'0')*10 + int(key[5]-'0') }
+// numberOfKey returns the number of the first key of nextKey that is not before key. A proposed boundary is as short as
+// possible, so that between 49 and 50 is "5".
+func numberOfKey(key []byte) int {
+	digits := string(key[4:]) + "0"
+	return int(digits[0]-'0')*10 + int(digits[1]-'0')
+}
 
 // TestLoads: a range counts as busy after it was busy for the whole time, and samples from before a split are
 // discarded.
