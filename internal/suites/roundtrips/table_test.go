@@ -31,10 +31,14 @@ const (
 	occasionalTransfer = "transfer in two ranges, every 2 s"
 )
 
-// concurrentReads has the rows that send two reads at once to a leader without a lease, on idle ranges. The scheduler
-// decides whether the second joins the first one's ReadIndex round, or waits for the next.
-var concurrentReads = []string{
-	transferInOneRange, "read-only transaction in two ranges", "insert into a plain table with two indexes",
+// racingReads has the number of a row's steps that can take one more round trip on idle ranges. In such a step, a read reaches
+// a leader without a lease at the instant at which a ReadIndex round begins or ends. The scheduler decides whether that round
+// serves the read, or the next one.
+var racingReads = map[string]float64{
+	transferInOneRange:                           1,
+	"read-only transaction in two ranges":        1,
+	"insert into a plain table with two indexes": 1,
+	"scan of 20 records in two ranges":           2,
 }
 
 // historyTrips has the round trips that a row takes in addition if a range renews its ceiling during the read, so that
@@ -48,12 +52,7 @@ var historyTrips = map[string]float64{
 func (o operation) mostSteady() float64 { return o.steady + historyTrips[o.name] }
 
 // mostIdle returns the most round trips that are right on idle ranges.
-func (o operation) mostIdle() float64 {
-	if slices.Contains(concurrentReads, o.name) {
-		return o.idle + 1
-	}
-	return o.idle + historyTrips[o.name]
-}
+func (o operation) mostIdle() float64 { return o.idle + racingReads[o.name] + historyTrips[o.name] }
 
 // The rows are separated by empty lines, so that changes to neighbouring rows merge.
 var operations = []operation{
@@ -109,7 +108,7 @@ var operations = []operation{
 
 	{"scan of 20 records", 1, 2, func(w *world) error { return yields(20, w.ks.Scan(w.ctx, w.ks.All(), client.Limit(20))) }},
 
-	{"scan of 20 records in two ranges", 4, 8, func(w *world) error {
+	{"scan of 20 records in two ranges", 4, 7, func(w *world) error {
 		return yields(20, w.ks.Scan(w.ctx, w.ks.Span(key(1, perRange-10), nil), client.Limit(20)))
 	}},
 
