@@ -19,8 +19,8 @@ import (
 // operation is a row of the table of single operations.
 type operation struct {
 	name string
-	// steady is the count for ranges in steady use: the operation is repeated without a pause. idle is the count after
-	// all ranges have quiesced.
+	// steady is the least count for ranges in steady use: the operation is repeated without a pause. idle is the least
+	// count after all ranges have quiesced.
 	steady, idle float64
 	do           func(w *world) error
 }
@@ -31,9 +31,8 @@ const (
 	occasionalTransfer = "transfer in two ranges, every 2 s"
 )
 
-// racingReads has the number of a row's steps that can take one more round trip on idle ranges. In such a step, a read reaches
-// a leader without a lease at the instant at which a ReadIndex round begins or ends. The scheduler decides whether that round
-// serves the read, or the next one.
+// racingReads has the round trips that a row can take in addition on idle ranges. When a read meets a ReadIndex round at a
+// leader without a lease, the scheduler decides whether it joins that round or waits for the next.
 var racingReads = map[string]float64{
 	transferInOneRange:                           1,
 	"read-only transaction in two ranges":        1,
@@ -52,7 +51,9 @@ var historyTrips = map[string]float64{
 func (o operation) mostSteady() float64 { return o.steady + historyTrips[o.name] }
 
 // mostIdle returns the most round trips that are right on idle ranges.
-func (o operation) mostIdle() float64 { return o.idle + racingReads[o.name] + historyTrips[o.name] }
+func (o operation) mostIdle() float64 {
+	return o.idle + max(racingReads[o.name], historyTrips[o.name])
+}
 
 // The rows are separated by empty lines, so that changes to neighbouring rows merge.
 var operations = []operation{

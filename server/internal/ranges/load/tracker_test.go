@@ -112,8 +112,7 @@ func (r *loadRig) route() api.Route {
 	return route
 }
 
-// numberOfKey returns the number of the first key of nextKey that is not before key. A proposed boundary is as short as
-// possible, so that between 49 and 50 is "5".
+// numberOfKey returns the number in a key or a boundary. A boundary may have only one digit: "5" counts as 50.
 func numberOfKey(key []byte) int {
 	digits := string(key[4:]) + "0"
 	return int(digits[0]-'0')*10 + int(digits[1]-'0')
